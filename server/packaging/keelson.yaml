@@ -1,25 +1,26 @@
-# A member of a cluster of three, hardened: TLS everywhere with certificates demanded, signed tokens,
-# a quota, automatic compaction. Keys are etcd's flags (keelson --help).
-# Change the name, the addresses and the cluster; docs/operations/bootstrap.md makes the certificates.
+# One member of a three-member cluster, with mutual TLS, JWT auth, a quota and automatic compaction.
+# The keys are etcd's; see keelson --help. Change the name, URLs and cluster token.
+# docs/operations/bootstrap.md shows how to create the certificates.
 name: m1
 data-dir: /var/lib/keelson/data
 
-# --- where it listens, and how others reach it ---
+# --- Listen and advertise URLs ---
 listen-client-urls: https://10.0.0.1:2379,https://127.0.0.1:2379
 advertise-client-urls: https://10.0.0.1:2379
 listen-peer-urls: https://10.0.0.1:2380
 initial-advertise-peer-urls: https://10.0.0.1:2380
-# Metrics, health and status for whoever has no client certificate. Prometheus and load balancers elsewhere
-# need an address of the machine here as well. No keys and values are to be had there.
+# Serves metrics, health and status without a client certificate. It exposes no keys or values.
+# Add a reachable address for remote Prometheus servers and load balancers.
 listen-metrics-urls: http://127.0.0.1:2381
 
-# --- the cluster at its founding; ignored ever after ---
+# --- Bootstrap (ignored after the first start) ---
 initial-cluster: m1=https://10.0.0.1:2380,m2=https://10.0.0.2:2380,m3=https://10.0.0.3:2380
-# Another one for every cluster, so that two can never mix.
+# Use a unique token for each cluster, so that members cannot join the wrong one.
 initial-cluster-token: change-me
 initial-cluster-state: new
 
-# --- who may connect ---
+# --- TLS and authentication ---
+# Every client needs a certificate, even if it authenticates with a password.
 client-transport-security:
   cert-file: /etc/keelson/tls/server.crt
   key-file: /etc/keelson/tls/server.key
@@ -31,24 +32,24 @@ peer-transport-security:
   trusted-ca-file: /etc/keelson/tls/peer-ca.crt
   client-cert-auth: true
 tls-min-version: TLS1.2
-# Tokens that every member can check by itself. Simple tokens (the default) do as well.
+# Each member verifies JWTs independently. Simple tokens (the default) also work.
 auth-token: jwt,pub-key=/etc/keelson/tls/jwt.pub,priv-key=/etc/keelson/tls/jwt.key,sign-method=ES256,ttl=10m
-# Cost of a guessed password; each step doubles it.
+# Password hashing cost. Each increment doubles the time.
 bcrypt-cost: 12
-# Pages of no other origin.
+# The only browser origin allowed to call the HTTP API.
 cors: https://localhost
 
-# --- room ---
-# Of keys and values that are needed, not of files. 8 GiB.
+# --- Storage and limits ---
+# 8 GiB of live data or uncompacted history. The files on disk can be larger.
 quota-backend-bytes: 8589934592
-# Ten hours of history.
+# Keep 10 hours of history.
 auto-compaction-mode: periodic
 auto-compaction-retention: 10h
-# A client that opens calls without end is stopped.
+# Maximum concurrent calls per client connection.
 max-concurrent-streams: 4096
 max-request-bytes: 1572864
 
-# --- how it is seen ---
+# --- Logging and metrics ---
 logger: zap
 log-level: info
 log-outputs: [stderr]
