@@ -3,6 +3,7 @@
 use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -19,7 +20,7 @@ use crate::room::Claim;
 use crate::runner::{PoisonOnPanic, Runner};
 use crate::segment::{Folder, SegmentFile};
 use crate::shared::{Body, Closing, Done, Shared};
-use crate::types::{Entry, EntryId, LogIndex, LogState, Positions, SegmentSeq};
+use crate::types::{Entry, EntryId, LogIndex, LogState, Lsn, Positions, SegmentSeq};
 use crate::writer::Writer;
 
 /// A log in a folder. Clones are handles to the same log.
@@ -81,14 +82,53 @@ impl Wal {
         dir: &Path,
         options: Options,
     ) -> Result<(Self, Recovery), Error> {
+        Self::open_from(&disk, dir, options, None)
+    }
+
+    /// Opens the log and purges it up to `upto`. Segments that hold only purged entries are deleted
+    /// without being read, so this recovers a log whose old segments are corrupt.
+    ///
+    /// Fails like [`Wal::open`], and if the log does not reach `upto` or has another entry there.
+    /// After a crash the call can be repeated.
+    pub fn open_purging(
+        disk: Arc<dyn Disk>,
+        dir: &Path,
+        options: Options,
+        upto: EntryId,
+    ) -> Result<(Self, Recovery), Error> {
+        Self::open_from(&disk, dir, options, Some(upto))
+    }
+
+    /// Whether `dir` holds a log. Creates nothing.
+    pub fn exists(disk: &dyn Disk, dir: &Path) -> Result<bool, Error> {
+        match crate::recovery::list(disk, dir) {
+            Err(Error::Io { source, .. }) if source.kind() == std::io::ErrorKind::NotFound => {
+                Ok(false)
+            }
+            listing => Ok(!listing?.segments.is_empty()),
+        }
+    }
+
+    fn open_from(
+        disk: &Arc<dyn Disk>,
+        dir: &Path,
+        options: Options,
+        purge: Option<EntryId>,
+    ) -> Result<(Self, Recovery), Error> {
         options.validate()?;
         disk.create_dir_all(dir).map_err(|e| Error::io("failed to create", dir, e))?;
         let lock = disk.lock(dir).map_err(|error| match error {
             LockError::Held(holder) => Error::Locked { dir: dir.to_owned(), holder },
             LockError::Io(e) => Error::io("failed to lock", dir, e),
         })?;
-        let folder = Folder::open(&disk, dir)?;
-        let opened = Opened::open(&folder, &options)?;
+        let folder = Folder::open(disk, dir)?;
+        let mut listing = crate::recovery::list(&**disk, dir)?;
+        let unread = purge.map(|upto| listing.take_segments_upto(upto.index));
+        let opened = Opened::open(&folder, &options, &listing, purge)?;
+        for path in unread.into_iter().flatten().map(|name| name.in_dir(dir)) {
+            let removed = disk.remove(&path).and_then(|()| folder.sync());
+            removed.map_err(|e| Error::io("failed to remove", &path, e))?;
+        }
         let Opened { memory, segments, tail, pipeline, recovery } = opened;
         let room = tail.active.header.file_len - tail.offset;
         let observer = options.observer.clone().unwrap_or_else(|| Arc::new(NoObserver));
@@ -107,7 +147,20 @@ impl Wal {
         shared.run_pipeline_inline();
         let (runner, lock) = (Mutex::new(runner), Mutex::new(Some(lock)));
         let inner = Inner { shared, runner, writer, lock };
-        Ok((Self { inner: Arc::new(inner) }, recovery))
+        let wal = Self { inner: Arc::new(inner) };
+        if let Some(upto) = purge {
+            let (done, synced) = std::sync::mpsc::channel();
+            wal.purge(upto, Box::new(move |result| drop(done.send(result))))?;
+            synced.recv().map_err(|_| Error::Closed)??;
+        }
+        Ok((wal, recovery))
+    }
+
+    /// Where the synced frames end. It never decreases, whatever is truncated or purged, so a log
+    /// that opens with a lower value has lost writes.
+    #[must_use]
+    pub fn durable_lsn(&self) -> Lsn {
+        Lsn(self.inner.shared.durable_lsn.load(Ordering::Acquire))
     }
 
     /// Adds entries at the end of the log. They can be read before this returns.

@@ -9,7 +9,7 @@ use crate::options::Options;
 use crate::recovery::{self, Recovery, Replay};
 use crate::segment::pipeline::Pipeline;
 use crate::segment::{Folder, SegmentFile};
-use crate::types::{LogIndex, Lsn, SegmentSeq};
+use crate::types::{EntryId, LogIndex, Lsn, SegmentSeq};
 use crate::writer::{Tail, nonce};
 
 /// What opening found or made, ready to run.
@@ -22,19 +22,27 @@ pub(crate) struct Opened {
 }
 
 impl Opened {
-    pub(crate) fn open(folder: &Folder, options: &Options) -> Result<Self, Error> {
+    /// Reads the segments of `listing`. Entries up to `purged` need not be in them.
+    pub(crate) fn open(
+        folder: &Folder,
+        options: &Options,
+        listing: &recovery::Listing,
+        purged: Option<EntryId>,
+    ) -> Result<Self, Error> {
         let (disk, dir) = (&*folder.disk, &*folder.path);
-        let listing = recovery::list(disk, dir)?;
         if listing.segments.is_empty() {
-            let pipeline = Self::pipeline(folder, options, &listing)?;
+            let pipeline = Self::pipeline(folder, options, listing)?;
             return Self::begin(folder, options, pipeline);
         }
-        let found = recovery::open_files(disk, dir, &listing, true)?;
+        let found = recovery::open_files(disk, dir, listing, true)?;
         let mut replay = Replay::default();
         let scanned = recovery::scan(found, &mut replay)?;
         let segments = scanned.segments.clone();
         let (first, active) =
             segments.first().zip(segments.last()).expect("the listing has at least one segment");
+        if let Some(upto) = purged {
+            replay.purge_unrecorded(upto)?;
+        }
         replay.check_complete(first)?;
         let recovery = Recovery {
             fresh: false,
@@ -54,7 +62,7 @@ impl Opened {
             batch_seq: scanned.batch_seq,
             checkpoint: replay.checkpoint(),
         };
-        let pipeline = Self::pipeline(folder, options, &listing)?;
+        let pipeline = Self::pipeline(folder, options, listing)?;
         Ok(Self { memory: replay.memory, segments, tail, pipeline, recovery })
     }
 

@@ -106,6 +106,8 @@ pub(crate) struct Shared {
     accepted: AtomicU64,
     pub(crate) submitted: AtomicU64,
     pub(crate) flushed: AtomicU64,
+    /// The LSN at which the synced frames end.
+    pub(crate) durable_lsn: AtomicU64,
 }
 
 impl Shared {
@@ -134,6 +136,7 @@ impl Shared {
             accepted: AtomicU64::new(0),
             submitted: AtomicU64::new(0),
             flushed: AtomicU64::new(0),
+            durable_lsn: AtomicU64::new(0),
         }
     }
 

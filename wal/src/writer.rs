@@ -77,6 +77,7 @@ impl Writer {
         tail: Tail,
     ) -> Self {
         let frame = FrameBuilder::new(tail.active.header.nonce, tail.active.lsn_at(tail.offset));
+        shared.durable_lsn.store(tail.active.lsn_at(tail.offset).0, Ordering::Release);
         let (placed, pending) = (Vec::new(), VecDeque::new());
         Self { shared, folder, observer, tail, frame, placed, pending }
     }
@@ -251,6 +252,7 @@ impl Writer {
 
             self.tail.offset += len as u64;
             self.tail.batch_seq += 1;
+            self.shared.durable_lsn.store(active.lsn_at(self.tail.offset).0, Ordering::Release);
             self.observer.flushed(self.pending.len(), records as usize, len);
         }
         self.frame

@@ -24,6 +24,7 @@ use crate::error::Error;
 use crate::segment::Spare;
 use crate::segment::name::FileName;
 use crate::segment::pipeline::SPARES_MAX;
+use crate::types::LogIndex;
 
 /// What was found when the log was opened.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -62,6 +63,16 @@ pub struct TornTail {
 pub(crate) struct Listing {
     pub(crate) segments: Vec<FileName>,
     pub(crate) others: Vec<FileName>,
+}
+
+impl Listing {
+    /// Takes out the leading segments that hold no entry after `upto`. The last segment stays.
+    pub(crate) fn take_segments_upto(&mut self, upto: LogIndex) -> Vec<FileName> {
+        let first_needed = self.segments.iter().rposition(
+            |name| matches!(name, FileName::Segment(_, first) if first.0.saturating_sub(1) <= upto.0),
+        );
+        self.segments.drain(..first_needed.unwrap_or(0)).collect()
+    }
 }
 
 pub(crate) fn list(disk: &dyn Disk, dir: &Path) -> Result<Listing, Error> {

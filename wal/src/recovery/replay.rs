@@ -90,6 +90,16 @@ impl Replay {
         Ok(())
     }
 
+    /// Purges up to an entry although no record says so. The log must reach that entry.
+    pub(crate) fn purge_unrecorded(&mut self, upto: EntryId) -> Result<(), Error> {
+        if self.memory.last.is_none_or(|last| last.index < upto.index) {
+            return Err(Error::Conflict { asked: upto, found: None });
+        }
+        self.memory.check_purge(upto)?;
+        self.purge(upto);
+        Ok(())
+    }
+
     fn purge(&mut self, upto: EntryId) {
         self.memory.purge(upto);
         self.missing_upto = self.missing_upto.filter(|missing| *missing > upto.index);

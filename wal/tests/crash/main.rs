@@ -12,6 +12,7 @@ mod damage;
 mod harness;
 mod meanwhile;
 mod power;
+mod purging;
 mod random;
 mod space;
 mod versions;
