@@ -299,10 +299,14 @@ impl Shared {
     }
 
     /// Shows a view, and then what led to it: whoever sees events can read what they led to.
-    pub(crate) fn publish(&self, view: Arc<View>, events: Fresh, entry_bytes: usize) {
+    pub(crate) fn publish(&self, view: Arc<View>, events: Option<Fresh>, entry_bytes: usize) {
         let revision = view.revision();
         self.view.store(view);
-        self.events.append(events, revision, entry_bytes);
+        match events {
+            Some(events) => self.events.append(events, revision, entry_bytes),
+            // The revision jumped. The event log holds no gaps, so watchers read the table.
+            None => self.events.restart(revision),
+        }
     }
 
     pub(crate) fn source(&self) -> Arc<Source> {
@@ -351,12 +355,23 @@ fn check_schema(engine: &dyn Engine) -> Result<(), Error> {
 
 pub(crate) fn read_state(record: Option<Bytes>) -> Result<State, Error> {
     let Some(record) = record else { return Ok(State::EMPTY) };
+    check_format(&record, meta::FORMAT_CHAINED)?;
     State::decode(&record).map_err(corrupt(Table::Meta, meta::STATE))
 }
 
 pub(crate) fn read_cuts(record: Option<Bytes>) -> Result<Cuts, Error> {
     let Some(record) = record else { return Ok(Cuts::default()) };
+    check_format(&record, meta::FORMAT)?;
     let pending =
         meta::decode_compaction(&record).map_err(corrupt(Table::Meta, meta::COMPACTION))?;
     Ok(Cuts::new(pending))
+}
+
+/// The record has passed the engine's checksum, so a higher format means a newer release. Reporting
+/// corruption would have the member replace its store.
+fn check_format(record: &[u8], known: u8) -> Result<(), Error> {
+    match record.first() {
+        Some(&found) if found > known => Err(Error::Schema { found, known }),
+        _ => Ok(()),
+    }
 }

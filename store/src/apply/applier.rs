@@ -58,6 +58,8 @@ pub struct Applier {
     options: Options,
     /// Bytes of the batch's entries, of which its events may be slices.
     entry_bytes: usize,
+    /// The batch contains a revision jump.
+    jumped: bool,
     /// What the next call goes on with.
     begun: Option<Begun>,
     /// See [`Applier::is_late`].
@@ -109,6 +111,7 @@ impl Applier {
             pin,
             options,
             entry_bytes: 0,
+            jumped: false,
             begun: None,
             late: false,
             stopped: false,
@@ -259,6 +262,7 @@ impl Applier {
             Payload::Membership(bytes) => {
                 machine.overlay.set_meta(meta::MEMBERSHIP, Some(bytes.to_vec()));
             }
+            Payload::Commands(bytes) if bytes == Payload::REVISION_JUMP => {}
             Payload::Commands(bytes) => {
                 let commands = codec::decode(bytes)
                     .map_err(|source| Error::Entry { position: *position, source })?;
@@ -275,6 +279,7 @@ impl Applier {
                 self.entry_bytes += bytes.len();
             }
         }
+        self.jumped |= machine.jump_if_due(payload)?;
         machine.end_entry();
         machine.metrics.entries.add(1);
         Ok(true)
@@ -315,7 +320,7 @@ impl Applier {
         ));
         machine.base = Arc::clone(&view);
         self.shared.remember_points(&mut machine.points);
-        let events = machine.events.take();
+        let events = Some(machine.events.take()).filter(|_| !std::mem::take(&mut self.jumped));
         self.shared.publish(view, events, std::mem::take(&mut self.entry_bytes));
         Ok(())
     }

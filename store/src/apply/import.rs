@@ -168,6 +168,14 @@ impl Importer {
         self.count(2 * (bytes + value))
     }
 
+    /// Makes the revision jump when log entry 1 is applied, as [`Payload::REVISION_JUMP`] does, and
+    /// compacts up to the new revision.
+    ///
+    /// [`Payload::REVISION_JUMP`]: super::Payload::REVISION_JUMP
+    pub fn jump_at_first_entry(&mut self) {
+        self.machine.overlay.set_meta(meta::JUMP_AFTER_IMPORT, Some(Vec::new()));
+    }
+
     /// Writes what is left, and makes everything durable.
     ///
     /// # Errors

@@ -10,6 +10,7 @@ mod applier;
 mod auth;
 mod delete;
 mod import;
+pub(crate) mod jump;
 mod known_leases;
 mod leases;
 mod machine;

@@ -19,6 +19,7 @@
 
 use xxhash_rust::xxh3::Xxh3;
 
+use crate::apply::jump;
 use crate::engine::{Blocks, Bounds, Cursor, Direction};
 use crate::error::{Error, corrupt};
 use crate::schema::log::{Prev, Record};
@@ -178,7 +179,7 @@ impl Walk<'_, '_> {
             if at > reader.revision {
                 return Err(differs(record.key, at, "it lies beyond the store's revision"));
             }
-            if at.0 - last.0 > 1 {
+            if at.0 - last.0 > 1 && !jump::may_end_at(Revision(at.0 - 1)) {
                 return Err(differs(record.key, at, "the revision before it is not in the log"));
             }
             last = at;
@@ -194,7 +195,7 @@ impl Walk<'_, '_> {
             self.count();
             cursor.advance()?;
         }
-        if last != reader.revision {
+        if last != reader.revision && !jump::may_end_at(reader.revision) {
             return Err(VerifyError::Sum(format!(
                 "the log ends at revision {}, the store is at {}",
                 last.0, reader.revision.0

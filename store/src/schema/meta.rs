@@ -11,6 +11,7 @@
 //! 0x07 to 0x09      users and roles, see auth.rs
 //! 0x0a              alarms, see alarm.rs
 //! 0x0b, 0x0c        how many keys live where, see counts.rs
+//! 0x0d              no value: the revision jumps at log entry 1, see apply/jump.rs
 //! ```
 //! The state is written in every batch, together with what it counts: that is what makes an entry
 //! take effect exactly once. So are the live bytes, apart from it: earlier versions of this code know
@@ -29,11 +30,12 @@ pub(crate) const SCHEMA: &[u8] = &[0x01];
 pub(crate) const STATE: &[u8] = &[0x02];
 pub(crate) const MEMBERSHIP: &[u8] = &[0x03];
 pub(crate) const COMPACTION: &[u8] = &[0x04];
+pub(crate) const JUMP_AFTER_IMPORT: &[u8] = &[0x0d];
 
-const FORMAT: u8 = 1;
+pub(crate) const FORMAT: u8 = 1;
 
 /// A state without a chain is of format 1, one with a chain of format 2.
-const FORMAT_CHAINED: u8 = 2;
+pub(crate) const FORMAT_CHAINED: u8 = 2;
 
 /// How far the store has come.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
