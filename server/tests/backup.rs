@@ -9,6 +9,8 @@
 
 mod damage;
 mod migration;
+mod recovery;
+mod released;
 mod restored;
 mod tools;
 mod verified;

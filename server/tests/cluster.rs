@@ -43,6 +43,8 @@ mod leadership;
 mod lease;
 #[path = "cluster/link.rs"]
 mod link;
+#[path = "cluster/lost_state.rs"]
+mod lost_state;
 #[path = "cluster/membership.rs"]
 mod membership;
 #[path = "cluster/pause.rs"]
@@ -57,6 +59,8 @@ mod scene;
 mod serving;
 #[path = "cluster/snapshot.rs"]
 mod snapshot;
+#[path = "cluster/upgrade.rs"]
+mod upgrade;
 #[path = "cluster/versions.rs"]
 mod versions;
 #[path = "cluster/watch.rs"]

@@ -203,6 +203,8 @@ async fn a_torn_tail_starts() {
     // A write that was cut by the end of the power: only a part of it is there.
     let (mut server, mut file) = killed_with_puts(50, 49).await;
     file.zero_from(file.found + 20);
+    // A real torn write was never synced, so the stamp would not cover it.
+    std::fs::remove_file(server.data_dir.join("member/stamp")).unwrap();
     server.launch();
     let (revision, kvs) = state(&server.client().await).await;
     assert_eq!((revision, kvs[0].value.clone()), (50, needle(48).into()), "all but the torn one");

@@ -107,9 +107,9 @@ async fn a_store_without_its_log_is_not_served() {
     std::fs::rename(&wal, &kept).unwrap();
     let refused = server.try_launch().expect_err("the log is gone");
     assert!(refused.status.is_some_and(|status| !status.success()), "{}", refused.log);
-    assert!(refused.log.contains("the log ends at 0"), "{}", refused.log);
+    assert!(refused.log.contains("the WAL is missing"), "{}", refused.log);
 
-    std::fs::remove_dir_all(&wal).unwrap();
+    assert!(!wal.exists(), "a refused start creates no WAL");
     std::fs::rename(&kept, &wal).unwrap();
     server.launch();
     assert_eq!(value(&server.client().await, "k").await, "kept");

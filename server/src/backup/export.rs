@@ -181,18 +181,29 @@ impl Contents {
     }
 
     fn put_keys(&self, pass: &mut dyn Pass) -> Result<(), BackupError> {
-        self.history.for_each(&mut |at, change| match change {
-            Change::Version(row) => {
-                let len = schema::key_value_len(&row);
-                let encode = |out: &mut Vec<u8>| schema::put_key_value(out, &row);
-                pass.entry(&schema::revision(at), len, &encode)
+        let view = self.history.view();
+        let mut last = view.compacted().max(Revision::EMPTY);
+        self.history.for_each(&mut |at, change| {
+            last = last.max(at.main);
+            match change {
+                Change::Version(row) => {
+                    let len = schema::key_value_len(&row);
+                    let encode = |out: &mut Vec<u8>| schema::put_key_value(out, &row);
+                    pass.entry(&schema::revision(at), len, &encode)
+                }
+                Change::Deletion(key) => {
+                    let len = schema::deleted_len(key);
+                    let encode = |out: &mut Vec<u8>| schema::put_deleted(out, key);
+                    pass.entry(&schema::deletion(at), len, &encode)
+                }
             }
-            Change::Deletion(key) => {
-                let len = schema::deleted_len(key);
-                let encode = |out: &mut Vec<u8>| schema::put_deleted(out, key);
-                pass.entry(&schema::deletion(at), len, &encode)
-            }
-        })
+        })?;
+        if last < view.revision() {
+            // Nothing was written since a revision jump. An empty record carries the revision, as after
+            // `etcdutl snapshot restore --bump-revision`.
+            put(pass, &schema::revision(SubRevision { main: view.revision(), sub: 0 }), &[])?;
+        }
+        Ok(())
     }
 
     fn put_leases(&self, pass: &mut dyn Pass) -> Result<(), BackupError> {

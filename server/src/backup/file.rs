@@ -177,6 +177,13 @@ impl SnapshotFile {
         FileError::Record { path: self.path.clone(), bucket, key, source }
     }
 
+    /// The Raft term in which the file was written; 0 if it does not say, as before etcd 3.5.
+    pub(super) fn term(&self) -> Result<u64, FileError> {
+        let Some(meta) = self.bucket(schema::META)? else { return Ok(0) };
+        let value = meta.get(schema::TERM.as_bytes()).map_err(|source| self.damaged(source))?;
+        Ok(value.and_then(|value| value[..].try_into().ok()).map_or(0, u64::from_be_bytes))
+    }
+
     fn read_revisions(&mut self) -> Result<(), FileError> {
         let not_etcd = || FileError::NotEtcd { path: self.path.clone() };
         let keys = self.bucket(schema::KEY)?.ok_or_else(not_etcd)?;

@@ -22,6 +22,7 @@ pub use export::{Backup, BackupError, ClusterFacts};
 pub use file::{FileError, HashCheck, SnapshotFile, hash_check_of};
 pub use hashkv::{HashError, HashKv, hash_kv};
 pub use progress::{Progress, Step};
+pub(crate) use restore::restore_with;
 pub use restore::{RESTORING, RestoreError, RestoreOptions, Restored, restore};
 pub use schema::STORAGE_VERSION;
 pub use status::{Status, status};

@@ -9,6 +9,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use crc32fast::Hasher;
 use keelson_bolt::Content;
 use keelson_store::engine::{RocksEngine, RocksOptions};
 use keelson_store::history::Change;
@@ -17,6 +18,7 @@ use keelson_store::{Error as StoreError, ImportEnd, ImportError, Importer, Lease
 use keelson_wal::disk::{Disk, RealDisk};
 use prost::Message;
 
+use super::auth;
 use super::file::{FileError, HashCheck, SnapshotFile};
 use super::progress::{Progress, Step};
 use super::schema::{self, LeaseRecord};
@@ -114,6 +116,16 @@ pub fn restore(
     options: &RestoreOptions,
     progress: &mut Progress<'_>,
 ) -> Result<Restored, RestoreError> {
+    restore_with(options, false, progress)
+}
+
+/// Like [`restore`]. With `jump`, the revision also jumps at the first election, to a value above those
+/// of earlier restores. The members cannot choose that value here: their clocks would disagree.
+pub(crate) fn restore_with(
+    options: &RestoreOptions,
+    jump: bool,
+    progress: &mut Progress<'_>,
+) -> Result<Restored, RestoreError> {
     let Member { data_dir, wal_dir, .. } = &options.member;
     for dir in std::iter::once(data_dir).chain(wal_dir) {
         check_empty(dir)?;
@@ -121,7 +133,7 @@ pub fn restore(
     let file = SnapshotFile::open(&options.file, options.hash, progress)?;
     let target = Target::of(&file, options.bump_revision)?;
     let site = Site::new(&options.member)?;
-    let restored = build(&site, &file, target, options, progress)?;
+    let restored = build(&site, &file, target, jump, options, progress)?;
     site.finish()?;
     Ok(restored)
 }
@@ -152,32 +164,49 @@ fn build(
     site: &Site,
     file: &SnapshotFile,
     target: Target,
+    jump: bool,
     options: &RestoreOptions,
     progress: &mut Progress<'_>,
 ) -> Result<Restored, RestoreError> {
-    let founding = Founding::of(&options.member, &options.peer_urls);
     let member = site.member();
     let engine = RocksEngine::open(&Founding::store_dir(&member), &FILLING);
     let engine = Arc::new(engine.map_err(StoreError::from)?);
     let (_, applier) = Store::open(engine, Options::default())?;
     let mut importer = Importer::begin(applier, target.folded).map_err(imported)?;
     importer.auth(&file.auth).map_err(imported)?;
-    let leases = import_leases(file, &mut importer)?;
-    let changes = import_keys(file, &mut importer, progress)?;
+    let mut checksum = Hasher::new();
+    checksum.update(&target.revision.0.to_be_bytes());
+    checksum.update(&target.compacted.0.to_be_bytes());
+    checksum.update(&[u8::from(jump)]);
+    auth::state(&file.auth).into_iter().for_each(|(_, value)| checksum.update(&value));
+    let leases = import_leases(file, &mut importer, &mut checksum)?;
+    let changes = import_keys(file, &mut importer, &mut checksum, progress)?;
+    let membership = if jump {
+        importer.jump_at_first_entry();
+        Founding::membership_with_jump(&options.member)
+    } else {
+        Founding::membership(&options.member)
+    };
     let end = ImportEnd {
         revision: target.revision,
         compacted: target.compacted,
         applied: Founding::APPLIED,
-        membership: Founding::membership(&options.member),
+        membership,
     };
     importer.finish(end).map_err(imported)?;
-    founding.write(&member, &site.wal())?;
+    let identity = Founding::of(&options.member, &options.peer_urls).identity;
+    let founding = Founding { identity: identity.restored_from(checksum.finalize()) };
+    founding.write_after(file.term()?, &member, &site.wal())?;
     let alarms = count(file, schema::ALARM)?;
     let Target { revision, compacted, .. } = target;
     Ok(Restored { revision, compacted, changes, leases, alarms, founding })
 }
 
-fn import_leases(file: &SnapshotFile, importer: &mut Importer) -> Result<u64, RestoreError> {
+fn import_leases(
+    file: &SnapshotFile,
+    importer: &mut Importer,
+    checksum: &mut Hasher,
+) -> Result<u64, RestoreError> {
     let Some(bucket) = file.bucket(schema::LEASE)? else { return Ok(0) };
     let (mut cursor, mut count) = (bucket.cursor(), 0_u64);
     while let Some((key, content)) = cursor.next().map_err(|source| file.damaged(source))? {
@@ -190,6 +219,7 @@ fn import_leases(file: &SnapshotFile, importer: &mut Importer) -> Result<u64, Re
         let LeaseRecord { id, ttl, remaining } = record;
         let granted = Founding::APPLIED.index;
         let lease = Lease { id: LeaseId(id), ttl, remaining, granted };
+        checksum.update(key);
         importer.lease(lease).map_err(imported)?;
         count += 1;
     }
@@ -199,6 +229,7 @@ fn import_leases(file: &SnapshotFile, importer: &mut Importer) -> Result<u64, Re
 fn import_keys(
     file: &SnapshotFile,
     importer: &mut Importer,
+    checksum: &mut Hasher,
     progress: &mut Progress<'_>,
 ) -> Result<u64, RestoreError> {
     let bucket = file.bucket(schema::KEY)?.expect("without it the file is not taken");
@@ -215,6 +246,7 @@ fn import_keys(
             continue;
         }
         let change = if is_deletion { Change::Deletion(&record.key) } else { version(&record) };
+        checksum.update(value);
         importer.change(at, change).map_err(imported)?;
         count += 1;
         if count.is_multiple_of(TOLD_EVERY) {

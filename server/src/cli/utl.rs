@@ -16,15 +16,11 @@ use keelson_wal::disk::RealDisk;
 use super::reporter::Reporter;
 use super::{ETCD_VERSION, KEELSON_VERSION};
 use crate::backup::{
-    self, HashCheck, RestoreOptions, Restored, SnapshotFile, Status, Step, restore, status,
+    self, HashCheck, RestoreOptions, Restored, SnapshotFile, Status, Step, restore_with, status,
 };
 use crate::config::{self, Config, Sources};
 use crate::raft::Stores;
 use crate::verify::Finding;
-
-/// How far a restore raises the revision: far beyond what any cluster has written since its last
-/// backup, and etcd's own advice.
-const BUMP: i64 = 1_000_000_000;
 
 const EXAMPLES: &str = "\
 Examples:
@@ -119,10 +115,11 @@ struct RestoreArgs {
     #[arg(long, num_args = 0..=1, require_equals = true, default_value = "false",
           default_missing_value = "true", action = clap::ArgAction::Set)]
     skip_hash_check: bool,
-    /// How far to raise the revision, so that clients do not take new changes for those that came
-    /// after the backup; 0 goes on where the file ends
-    #[arg(long, default_value_t = BUMP, value_parser = clap::value_parser!(i64).range(0..))]
-    bump_revision: i64,
+    /// Add exactly this much to the backup's revision; 0 keeps the revision and the history [default:
+    /// at first start the revision jumps to a value derived from the clock, so that no
+    /// revision or fencing token is issued twice]
+    #[arg(long, value_parser = clap::value_parser!(i64).range(0..))]
+    bump_revision: Option<i64>,
     /// Everything up to the raised revision is compacted, so that watchers are told to begin anew;
     /// always so where it is raised
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true",
@@ -191,7 +188,8 @@ fn run_status(args: &StatusArgs, format: Format, reporter: &mut Reporter) -> Res
 }
 
 fn run_restore(args: &RestoreArgs, reporter: &mut Reporter) -> Result<String> {
-    match (args.mark_compacted, args.bump_revision) {
+    let (jump, bump_revision) = (args.bump_revision.is_none(), args.bump_revision.unwrap_or(1));
+    match (args.mark_compacted, bump_revision) {
         (Some(true), 0) => bail!(
             "--mark-compacted needs --bump-revision: at the file's own revision, what came after \
              the backup would be taken for what will come"
@@ -209,11 +207,18 @@ fn run_restore(args: &RestoreArgs, reporter: &mut Reporter) -> Result<String> {
         hash,
         member: config.member,
         peer_urls: config.peer.advertise_urls,
-        bump_revision: args.bump_revision,
+        bump_revision,
     };
-    let restored =
-        restore(&options, &mut |step: Step, done, total| reporter.tell(step.text(), done, total))?;
-    Ok(told(&restored, &options))
+    let restored = restore_with(&options, jump, &mut |step: Step, done, total| {
+        reporter.tell(step.text(), done, total)
+    })?;
+    let mut text = told(&restored, &options);
+    text.push_str(if jump {
+        "At first start both revisions jump to a value derived from the clock\n"
+    } else {
+        "With --bump-revision, revisions and fencing tokens issued after this backup can be issued again\n"
+    });
+    Ok(text)
 }
 
 /// The server's own reading of its flags at a first start: what is restored starts with the same.

@@ -31,10 +31,10 @@ use crate::raft::{MemberId, Proposer, RaftHandle, Row, Stores};
 const DIGEST_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Entries whose digests are asked for: near ones for members that are close, far ones for others.
-const SAMPLE_MAX: usize = 48;
+pub(super) const SAMPLE_MAX: usize = 48;
 
 /// Another member's answer from memory.
-const DIGEST_TIMEOUT: Duration = Duration::from_secs(3);
+pub(super) const DIGEST_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A hash over all of a large store: so long,
 const HASH_TIMEOUT: Duration = Duration::from_secs(120);
@@ -87,6 +87,8 @@ pub(crate) struct Comparer {
 struct Memory {
     undecided: u32,
     noted: Vec<Row>,
+    /// Rounds in a row in which a peer answered but had no digest in common with this member.
+    uncompared: BTreeMap<MemberId, u32>,
     hashed: Option<Hashed>,
 }
 
@@ -112,6 +114,9 @@ impl Comparer {
                 continue;
             }
             self.digests(&mut memory).await;
+            if !memory.uncompared.is_empty() && self.check_origins_differ().await {
+                continue;
+            }
             if self.hash_is_due(&mut memory) {
                 self.hashes(&mut memory).await;
             }
@@ -128,6 +133,9 @@ impl Comparer {
     }
 
     async fn compare_own(self) {
+        if self.check_origins_differ().await {
+            return;
+        }
         for _ in 0..INITIAL_TRIES {
             if self.others().is_empty() {
                 return;
@@ -188,7 +196,7 @@ impl Comparer {
         }
     }
 
-    fn voters(&self) -> BTreeSet<MemberId> {
+    pub(super) fn voters(&self) -> BTreeSet<MemberId> {
         self.raft.members().into_iter().filter(|row| row.voting).map(|row| row.id).collect()
     }
 
@@ -197,7 +205,11 @@ impl Comparer {
         self.raft.members().into_iter().map(|row| row.id).filter(|id| *id != own).collect()
     }
 
-    async fn ask_all(&self, question: &Question, timeout: Duration) -> Vec<(MemberId, Answer)> {
+    pub(super) async fn ask_all(
+        &self,
+        question: &Question,
+        timeout: Duration,
+    ) -> Vec<(MemberId, Answer)> {
         let transport = self.raft.transport();
         let asked = self.others().into_iter().map(|id| {
             let transport = Arc::clone(&transport);
@@ -214,6 +226,7 @@ impl Comparer {
         }
         let asked = sample.iter().map(|point| (point.index, point.chain.since)).collect();
         let answers = self.ask_all(&Question::Digests(asked), DIGEST_TIMEOUT).await;
+        self.report_uncompared(memory, &answers);
         let Some((index, said)) = most_said(self.raft.member_id(), &sample, answers) else {
             return;
         };
@@ -239,6 +252,22 @@ impl Comparer {
                 );
             }
             Verdict::Undecided => self.undecided(memory, &shown()).await,
+        }
+    }
+
+    /// A peer that lags has no digest in common for a moment. If that lasts, its data goes unchecked.
+    fn report_uncompared(&self, memory: &mut Memory, answers: &[(MemberId, Answer)]) {
+        let before = std::mem::take(&mut memory.uncompared);
+        for (peer, answer) in answers {
+            if matches!(answer, Answer::Digests(points) if !points.is_empty()) {
+                continue;
+            }
+            self.integrity.counts.uncompared.fetch_add(1, Ordering::Relaxed);
+            let rounds = before.get(peer).map_or(1, |rounds| rounds.saturating_add(1));
+            memory.uncompared.insert(*peer, rounds);
+            if rounds.is_multiple_of(UNDECIDED_ROUNDS) {
+                tracing::warn!(%peer, rounds, "cannot compare digests: no applied entry in common");
+            }
         }
     }
 
@@ -322,6 +351,16 @@ impl Comparer {
                 said.insert(id, other.hash);
                 self.integrity.counts.hashes_compared.fetch_add(1, Ordering::Relaxed);
             }
+        }
+        let mut peers = self.others();
+        peers.retain(|id| !said.contains_key(id));
+        if !peers.is_empty() {
+            self.integrity.counts.uncompared.fetch_add(peers.len() as u64, Ordering::Relaxed);
+            tracing::warn!(
+                ?peers,
+                revision = own.revision.0,
+                "cannot compare hashes: these peers are down, behind, or at another compaction"
+            );
         }
         said
     }

@@ -95,6 +95,8 @@ pub struct Counts {
     pub digests_compared: AtomicU64,
     /// Comparisons of hashes.
     pub hashes_compared: AtomicU64,
+    /// Comparisons with a peer that gave no result.
+    pub uncompared: AtomicU64,
 }
 
 impl Counts {

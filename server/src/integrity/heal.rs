@@ -66,6 +66,10 @@ impl Healer {
                     Ok(()) => return,
                     Err(error) => {
                         tracing::warn!(%error, from = from_text, "healing did not succeed yet");
+                        if error.kind() == io::ErrorKind::StorageFull {
+                            let stores = Arc::clone(&self.stores);
+                            drop(tokio::task::spawn_blocking(move || stores.expire_replaced(true)));
+                        }
                     }
                 }
             } else if !told_alone {

@@ -22,14 +22,14 @@ mod fetch;
 mod heal;
 mod judge;
 mod manifest;
+mod mixed_restore;
 mod reader;
 mod scrub;
-mod small_file;
+pub(crate) mod small_file;
 mod wire;
 
 pub(crate) use baseline::forget_lost_tables;
 pub(crate) use compare::{CompareOptions, Comparer};
-pub(crate) use condition::LogDamage;
 pub use condition::{Finding, Integrity, Kind};
 pub(crate) use desk::Desk;
 pub(crate) use fetch::{Fetch, fetch, is_sound};

@@ -6,7 +6,7 @@ use std::path::Path;
 use keelson_wal::disk::Disk;
 
 /// Puts `text` in the place of the file, durably. Its last line is a checksum of the others.
-pub(super) fn write(disk: &dyn Disk, dir: &Path, name: &str, text: &str) -> io::Result<()> {
+pub(crate) fn write(disk: &dyn Disk, dir: &Path, name: &str, text: &str) -> io::Result<()> {
     assert!(text.is_empty() || text.ends_with('\n'), "whole lines");
     let temporary = dir.join(format!("{name}.tmp"));
     remove(disk, &temporary)?;
@@ -21,7 +21,7 @@ pub(super) fn write(disk: &dyn Disk, dir: &Path, name: &str, text: &str) -> io::
 ///
 /// # Errors
 /// It cannot be read, or is not whole.
-pub(super) fn read(disk: &dyn Disk, path: &Path) -> io::Result<Option<String>> {
+pub(crate) fn read(disk: &dyn Disk, path: &Path) -> io::Result<Option<String>> {
     let file = match disk.open_read(path) {
         Ok(file) => file,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
@@ -52,7 +52,7 @@ pub(super) fn remove(disk: &dyn Disk, path: &Path) -> io::Result<()> {
     }
 }
 
-fn sealed(text: &str) -> String {
+pub(crate) fn sealed(text: &str) -> String {
     format!("{text}crc32 {:08x}\n", crc32fast::hash(text.as_bytes()))
 }
 

@@ -7,18 +7,19 @@ use std::sync::Arc;
 
 use keelson_store as store;
 use keelson_store::engine::{Engine, RocksEngine, RocksOptions};
-use keelson_store::{Applier, Store};
+use keelson_store::{Applier, Held, Store};
 use keelson_wal as wal;
 use keelson_wal::Wal;
 use keelson_wal::disk::{Disk, RealDisk};
 
 use super::identity::{Identity, IdentityError};
+use super::stamp::Stamp;
 use super::{after_panic, bootstrap};
 use crate::backup::RESTORING;
 use crate::config::{ClusterState, Config, Rejected};
 use crate::integrity::{Finding, Integrity, Kind, forget_lost_tables};
 use crate::raft::{
-    ClusterId, Member, MemberId, OpenEngine, Stores, StoresError, Version, owner_of,
+    ClusterId, Member, MemberId, OpenEngine, Stores, StoresError, Version, other_owner,
 };
 use crate::verify;
 
@@ -139,14 +140,22 @@ pub enum BootError {
     },
     /// A log without an identity: files have been removed by hand.
     #[error(
-        "{0} holds a log but no identity file; restore it, or start over with an empty directory"
+        "{0} holds data but no identity file; restore it, or start over with an empty directory"
     )]
     IdentityLost(PathBuf),
+}
+
+impl BootError {
+    /// The directory is readable, but the member must not start from it.
+    pub(super) fn refused(dir: &Path, reason: impl ToString) -> Self {
+        Self::DataDir { path: dir.to_owned(), source: io::Error::other(reason.to_string()) }
+    }
 }
 
 /// What a node runs on.
 pub(super) struct Booted {
     pub(super) identity: Identity,
+    pub(super) stamp: Stamp,
     /// Who founds the cluster, if that is still to be done.
     pub(super) founders: BTreeMap<MemberId, Member>,
     pub(super) wal: Wal,
@@ -178,6 +187,7 @@ pub(super) fn boot(
         return Err(BootError::HalfRestored(config.member.data_dir.clone()));
     }
     let wal_dir = wal_dir(config);
+    let stamp = Stamp::check(&member, &wal_dir)?;
     for dir in [&member, &wal_dir] {
         let failed = |source| BootError::DataDir { path: dir.clone(), source };
         disk.create_dir_all(dir).map_err(failed)?;
@@ -190,26 +200,61 @@ pub(super) fn boot(
     let wal_disk = Arc::clone(&disk);
     #[cfg(feature = "planted-defects")]
     let wal_disk = crate::raft::defects::disk(wal_disk);
-    let (wal, recovery) = Wal::open(wal_disk, &wal_dir, options)?;
+    let (wal, recovery) = open_wal(config, wal_disk, &member, options)?;
     tracing::info!(?recovery, dir = %wal_dir.display(), "opened the write-ahead log");
     if let Err(error) = verify::remove_left(&config.member.data_dir) {
         tracing::warn!(%error, "what a verification has left could not be removed");
     }
     let identity = identity(new, &*disk, &member, &wal)?;
+    let stamp = stamp.unwrap_or_else(|| Stamp::new(identity));
+    stamp.check_wal(&member, &wal)?;
     let stores = Arc::new(Stores::read(Arc::clone(&disk), &member, opener(config))?);
     let store = sound_store(config, &stores, &wal, integrity)?;
     let founders = founders(config, &identity, &wal)?;
     if let Ok((store, _)) = &store {
-        check_owner(config, store, identity.member_id)?;
+        check_owner(config, &wal, store, identity.member_id)?;
     }
-    Ok(Booted { identity, founders, wal, stores, store })
+    Ok(Booted { identity, stamp, founders, wal, stores, store })
 }
 
-fn check_owner(config: &Config, store: &Store, own: MemberId) -> Result<(), BootError> {
-    let advertised = bootstrap::text(&config.peer.advertise_urls);
-    let owner = owner_of(store, &advertised)
-        .map_err(|source| BootError::DataDir { path: config.member.data_dir.clone(), source })?;
-    bootstrap::check_owner(owner, own, &config.member.data_dir)
+/// Opens the WAL. Corrupt segments are dropped if the store has flushed all of their entries.
+fn open_wal(
+    config: &Config,
+    disk: Arc<dyn Disk>,
+    member: &Path,
+    options: wal::Options,
+) -> Result<(Wal, wal::Recovery), wal::Error> {
+    let dir = wal_dir(config);
+    let error = match Wal::open(Arc::clone(&disk), &dir, options.clone()) {
+        Err(error @ wal::Error::Corrupt { .. }) => error,
+        opened => return opened,
+    };
+    let repair = || {
+        let store_dir =
+            Stores::dir_that_counts(&RealDisk, member).ok().filter(|dir| dir.is_dir())?;
+        let flushed = Held::read(&*opener(config)(&store_dir).ok()?).ok()?.applied?;
+        Wal::open_purging(disk, &dir, options, wal::EntryId::new(flushed.term.0, flushed.index.0))
+            .ok()
+    };
+    let Some(opened) = repair() else {
+        tracing::error!(
+            "the corrupt part of the WAL may hold votes or entries that are not in the store: remove \
+             this member and add it again with empty directories, or restore a backup"
+        );
+        return Err(error);
+    };
+    tracing::error!(%error, "dropped a corrupt WAL segment whose entries are all in the store");
+    Ok(opened)
+}
+
+/// Refuses the data directory of another member of the same cluster.
+fn check_owner(config: &Config, wal: &Wal, store: &Store, own: MemberId) -> Result<(), BootError> {
+    let path = config.member.data_dir.clone();
+    match other_owner(wal, store, own, &bootstrap::text(&config.peer.advertise_urls)) {
+        Ok(None) => Ok(()),
+        Ok(Some(other)) => Err(BootError::OtherMember { path, own, other }),
+        Err(source) => Err(BootError::DataDir { path, source }),
+    }
 }
 
 /// The store, unless it is damaged, or was found to be so before, or is not all there.

@@ -6,7 +6,6 @@
 //! same id.
 
 use std::collections::BTreeMap;
-use std::path::Path;
 use std::time::Duration;
 
 use keelson_wal::disk::RealDisk;
@@ -46,6 +45,8 @@ pub(super) async fn new_identity(
             let identity = founding(config);
             if let Some(cluster) = ask_others(config, dialer).await {
                 check_not_known(&cluster, identity.member_id)?;
+                check_same_origin(config, &cluster, identity)?;
+                check_version(&cluster)?;
             }
             Ok(Some(identity))
         }
@@ -119,6 +120,24 @@ fn check_version(cluster: &RemoteCluster) -> Result<(), BootError> {
     }
 }
 
+/// Refuses to bootstrap beside a cluster that lists this member but has another id.
+fn check_same_origin(
+    config: &Config,
+    cluster: &RemoteCluster,
+    own: Identity,
+) -> Result<(), BootError> {
+    if cluster.id == own.cluster_id || cluster.members.iter().all(|row| row.id != own.member_id) {
+        return Ok(());
+    }
+    let text = format!(
+        "this member is empty, but its peers (cluster {}) were restored from a backup or have another \
+         --initial-cluster: restore the same backup here, or start with \
+         --initial-cluster-state=existing to copy their data",
+        cluster.id
+    );
+    Err(BootError::refused(&config.member.data_dir, text))
+}
+
 fn check_not_known(cluster: &RemoteCluster, id: MemberId) -> Result<(), BootError> {
     let known = cluster.members.iter().any(|member| member.id == id && member.published);
     if known { Err(BootError::KnownAlready(id)) } else { Ok(()) }
@@ -134,20 +153,6 @@ async fn ask_others(config: &Config, dialer: &Dialer) -> Option<RemoteCluster> {
         }
     }
     None
-}
-
-/// Refuses a data directory that another member of these peer URLs' cluster left.
-pub(super) fn check_owner(
-    owner: Option<MemberId>,
-    own: MemberId,
-    data_dir: &Path,
-) -> Result<(), BootError> {
-    match owner {
-        Some(other) if other != own => {
-            Err(BootError::OtherMember { path: data_dir.to_owned(), own, other })
-        }
-        _ => Ok(()),
-    }
 }
 
 pub(super) fn text(urls: &[Url]) -> Vec<String> {

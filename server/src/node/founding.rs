@@ -9,9 +9,14 @@ use keelson_wal::disk::{Disk, RealDisk};
 use keelson_wal::{Options, Wal};
 
 use super::bootstrap;
-use super::identity::{Identity, IdentityError};
+use super::identity::{Identity, IdentityError, unix_time};
+use super::peers::own_version;
+use super::stamp::Stamp;
 use crate::config::{Member, Url};
-use crate::raft::{FIRST_POSITION, Stores, first_membership, plant};
+use crate::raft::{
+    FIRST_POSITION, Stores, first_membership, first_membership_with_jump, plant,
+    start_recovery_term,
+};
 
 /// Why there is no such directory.
 #[derive(Debug, thiserror::Error)]
@@ -47,6 +52,11 @@ impl Founding {
         first_membership(bootstrap::founders(member))
     }
 
+    /// The same for a store whose revision jumps at the first log entry.
+    pub(crate) fn membership_with_jump(member: &Member) -> Bytes {
+        first_membership_with_jump(bootstrap::founders(member), own_version())
+    }
+
     /// Where the store lies in the folder `member`.
     #[must_use]
     pub fn store_dir(member: &Path) -> PathBuf {
@@ -58,10 +68,22 @@ impl Founding {
     /// # Errors
     /// The disk failed.
     pub fn write(&self, member: &Path, wal_dir: &Path) -> Result<(), FoundingError> {
+        self.write_after(0, member, wal_dir)
+    }
+
+    /// The same for a backup that was taken in `backup_term`.
+    pub(crate) fn write_after(
+        &self,
+        backup_term: u64,
+        member: &Path,
+        wal_dir: &Path,
+    ) -> Result<(), FoundingError> {
         let disk: Arc<dyn Disk> = Arc::new(RealDisk);
         let (wal, _) = Wal::open(Arc::clone(&disk), wal_dir, Options::default())?;
         plant(&wal)?;
+        start_recovery_term(&wal, self.identity.member_id, backup_term, unix_time())?;
         wal.close()?;
+        Stamp::new(self.identity).write_missing(member, wal_dir, &Self::store_dir(member));
         Ok(self.identity.write(&*disk, member)?)
     }
 }

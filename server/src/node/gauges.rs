@@ -13,6 +13,7 @@ use crate::observe::log::Log;
 use crate::observe::metrics::Metrics;
 use crate::observe::status::Status;
 use crate::peer::Traffic;
+use crate::raft::FEATURE_LEVEL;
 
 /// Has `metrics` follow the node.
 pub(super) fn follow(metrics: &Metrics, sources: Arc<Sources>, traffic: Traffic, log: Log) {
@@ -25,6 +26,13 @@ pub(super) fn follow(metrics: &Metrics, sources: Arc<Sources>, traffic: Traffic,
         }
         let members: Vec<_> = sources.raft.members().into_iter().map(|row| row.id).collect();
         traffic.know(&members);
+        for (kind, level) in [
+            ("supported", FEATURE_LEVEL),
+            ("available", sources.raft.available_feature_level()),
+            ("required", sources.raft.required_feature_level()),
+        ] {
+            metrics.feature_level.with_label_values(&[kind]).set(level.into());
+        }
         raise(&metrics.log_lines_dropped, log.dropped());
         let status = sources.gather(false);
         server(metrics, &status);
@@ -105,6 +113,7 @@ fn integrity(metrics: &Metrics, integrity: &Integrity) {
     for kind in Kind::ALL {
         raise(&shown.findings.with_label_values(&[kind.word()]), counts.findings(kind));
     }
+    raise(&metrics.uncompared, number(&counts.uncompared));
     raise(&shown.heals, number(&counts.heals));
     raise(&shown.scrubbed_bytes, number(&counts.scrubbed_bytes));
     raise(&shown.passes, number(&counts.passes));

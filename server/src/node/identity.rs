@@ -15,6 +15,7 @@
 
 use std::io;
 use std::path::Path;
+use std::time::Duration;
 
 use keelson_api::etcdserverpb::ResponseHeader;
 use keelson_store::types::Revision;
@@ -83,6 +84,13 @@ impl Identity {
         ids.sort_unstable();
         let bytes: Vec<u8> = ids.iter().flat_map(|id| id.0.to_be_bytes()).collect();
         Self { cluster_id: ClusterId(first_eight(&bytes)), member_id: member_id(own, token) }
+    }
+
+    /// The identity of the same founder if it starts with restored data. The cluster id depends on the
+    /// data, so that members with other data, or with none, are refused as a foreign cluster.
+    pub(crate) fn restored_from(self, data_checksum: u32) -> Self {
+        let bytes = [&self.cluster_id.0.to_be_bytes()[..], &data_checksum.to_be_bytes()].concat();
+        Self { cluster_id: ClusterId(first_eight(&bytes)), ..self }
     }
 
     /// The header of a response from this member.
@@ -178,10 +186,14 @@ fn parse(bytes: &[u8], path: &str) -> Result<Identity, IdentityError> {
 /// the token, so that a member that comes back after its removal is another one.
 #[must_use]
 pub fn added_member_id(peer_urls: &[String]) -> MemberId {
+    member_id(peer_urls, &unix_time().as_secs().to_string())
+}
+
+/// The wall clock, as time since 1970.
+pub(super) fn unix_time() -> Duration {
     #[expect(clippy::disallowed_methods, reason = "the node is where clocks are read")]
     let now = std::time::SystemTime::now();
-    let since = now.duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
-    member_id(peer_urls, &since.as_secs().to_string())
+    now.duration_since(std::time::UNIX_EPOCH).unwrap_or_default()
 }
 
 fn member_id(peer_urls: &[String], token: &str) -> MemberId {

@@ -1,12 +1,13 @@
 //! Sets going what looks after the data.
 
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use keelson_store::Store;
 use keelson_wal::disk::RealDisk;
 
 use super::boot::wal_dir;
+use super::identity::unix_time;
 use super::run::NodeError;
 use crate::config::Config;
 use crate::integrity::{
@@ -39,7 +40,7 @@ impl Care {
             Arc::new(RealDisk),
             Arc::clone(&integrity),
             wal_dir(config),
-            unix_seconds,
+            || unix_time().as_secs(),
         )
         .map_err(NodeError::System)?;
         let healer = Healer {
@@ -87,10 +88,4 @@ pub(super) fn leave_word(store: &Store, integrity: &Integrity) {
     if let Some(what) = store.damage() {
         integrity.quarantine(Finding { kind: Kind::Store, what });
     }
-}
-
-fn unix_seconds() -> u64 {
-    #[expect(clippy::disallowed_methods, reason = "the node is where clocks are read")]
-    let now = SystemTime::now();
-    now.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs()
 }

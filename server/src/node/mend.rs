@@ -18,11 +18,16 @@ use super::bootstrap;
 use super::identity::Identity;
 use crate::config::Config;
 use crate::integrity::{Fetch, Finding, Integrity, Kind, fetch, known_members};
-use crate::peer::{Dialer, GrpcTransport, PeerError, PeerTransport, Refusal, Traffic, ask_members};
+use crate::peer::{
+    Dialer, GrpcTransport, OriginId, PeerError, PeerTransport, Refusal, Traffic, ask_members,
+};
 use crate::raft::{MemberId, Stores};
 
 /// Pause between two rounds over the other members: they may be starting too.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
+
+/// While no peer answers, every fifth round is logged.
+const LOG_EVERY_ROUNDS: u64 = 5;
 
 /// The same where this member's disk has no room for a copy: each offer of one costs a flush there.
 const ROOM_PAUSE: Duration = Duration::from_secs(15);
@@ -36,6 +41,7 @@ pub(super) struct Mend<'a> {
     pub(super) dialer: &'a Dialer,
     pub(super) traffic: &'a Traffic,
     pub(super) identity: &'a Identity,
+    pub(super) origin: &'a OriginId,
     pub(super) wal: &'a Wal,
     pub(super) stores: &'a Arc<Stores>,
     pub(super) integrity: &'a Arc<Integrity>,
@@ -63,9 +69,19 @@ impl Mend<'_> {
             // Whatever ends this process, the next one goes on with it.
             self.integrity.quarantine(Finding { kind: Kind::Store, what });
         }
+        let mut rounds = 0_u64;
         loop {
             let mut pause = RETRY_PAUSE;
-            for (from, urls) in self.others(&addresses).await {
+            let others = self.others(&addresses).await;
+            if others.is_empty() && rounds.is_multiple_of(LOG_EVERY_ROUNDS) {
+                tracing::info!(
+                    waiting_for = "a peer to copy the store from",
+                    ?addresses,
+                    "not serving clients yet"
+                );
+            }
+            rounds += 1;
+            for (from, urls) in others {
                 match Box::pin(self.mend_from(from, &urls)).await {
                     Ok(mended) => {
                         self.integrity.healed();
@@ -74,6 +90,7 @@ impl Mend<'_> {
                     Err(error) if says_removed(&error) => return Ok(None),
                     Err(error) if error.kind() == io::ErrorKind::StorageFull => {
                         pause = ROOM_PAUSE;
+                        self.stores.expire_replaced(true);
                         let damaged = self.stores.current_dir();
                         tracing::error!(
                             %error,
@@ -136,7 +153,8 @@ impl Mend<'_> {
             self.dialer.clone(),
             patience,
             self.traffic.clone(),
-        );
+        )
+        .with_origin(Arc::clone(self.origin));
         transport.know(from, urls);
         let bytes_per_second = self.config.storage.snapshot_bytes_per_second;
         let healing = self.stores.healing();
@@ -147,13 +165,8 @@ impl Mend<'_> {
         let candidate = self.stores.candidate_of(&healing)?;
         let held = Held::read(&**candidate.engine()).map_err(io::Error::other)?;
         self.make_room_for(&held).await?;
-        let before = self.stores.current_dir();
-        let engine = candidate.adopt()?;
-        if let Err(error) = std::fs::remove_dir_all(&before)
-            && error.kind() != io::ErrorKind::NotFound
-        {
-            tracing::warn!(%error, "the damaged store could not be removed");
-        }
+        let engine = candidate.adopt_as_repair()?;
+        self.stores.tidy();
         open_as_store(self.config, engine).map_err(io::Error::other)
     }
 

@@ -32,6 +32,7 @@ mod probe;
 mod run;
 mod secured;
 mod serving;
+mod stamp;
 mod status;
 mod threads;
 mod wal_timing;

@@ -9,7 +9,7 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 use super::clients::request_timeout;
-use super::identity::Identity;
+use super::identity::{Identity, unix_time};
 use super::secured::Listening;
 use super::wal_timing::WalTiming;
 use crate::auth::Tokens;
@@ -18,20 +18,23 @@ use crate::config::Config;
 use crate::integrity::{Desk, Integrity};
 use crate::lease::Lessor;
 use crate::observe::metrics::Metrics;
-use crate::peer::{self, Dialer, GrpcTransport, PeerHandler, PeerHttp, Traffic};
+use crate::peer::{self, Dialer, GrpcTransport, OriginId, PeerHandler, PeerHttp, Traffic};
 use crate::raft::{
-    ChangeRules, LogKeep, Member, MemberId, RaftHandle, RaftOptions, Stores, Version, WriteHere,
+    ChangeRules, FEATURE_LEVEL, LogKeep, Member, MemberId, RaftHandle, RaftOptions, Stores,
+    Version, WriteHere,
 };
 use crate::upkeep::Space;
 
-/// The version of this server, as a number.
+/// The etcd version that this server implements, with its feature level as the patch number.
 pub(super) fn own_version() -> Version {
-    Version::parse(ETCD_VERSION).expect("the version is written as one")
+    let version = Version::parse(ETCD_VERSION).expect("the version is written as one");
+    Version { patch: FEATURE_LEVEL, ..version }
 }
 
 /// What of this process Raft works with.
 pub(super) struct Tools {
     pub(super) dialer: Dialer,
+    pub(super) origin: OriginId,
     pub(super) stores: Arc<Stores>,
     pub(super) timing: Arc<WalTiming>,
     pub(super) write_here: Arc<WriteHere>,
@@ -53,6 +56,7 @@ pub(super) fn raft_options(
 ) -> RaftOptions {
     let Tools {
         dialer,
+        origin,
         stores,
         timing,
         write_here,
@@ -72,13 +76,16 @@ pub(super) fn raft_options(
         id,
         founders,
         start: RandomState::new().hash_one("keelson start"),
-        transport: Arc::new(GrpcTransport::new(cluster, id, dialer, election_timeout, traffic)),
+        transport: Arc::new(
+            GrpcTransport::new(cluster, id, dialer, election_timeout, traffic).with_origin(origin),
+        ),
         disk_pending: Arc::new(move || timing.pending()),
         leases,
         auth,
         write_here,
         version: own_version(),
         force_new_cluster: config.member.force_new_cluster,
+        unix_time: unix_time(),
         changes: ChangeRules {
             strict: config.member.strict_reconfig_check,
             learners_max: config.member.max_learners,
@@ -118,6 +125,7 @@ impl PeerListener {
         raft: RaftHandle,
         handler: Arc<dyn PeerHandler>,
         traffic: Traffic,
+        origin: OriginId,
         (acceptor, mut connections): Listening,
     ) -> Self {
         let (stop, stopping) = watch::channel(false);
@@ -125,7 +133,7 @@ impl PeerListener {
         let http = PeerHttp {
             cluster: identity.cluster_id,
             version: ETCD_VERSION,
-            agreed: Box::new(move || raft.agreed()),
+            agreed: Box::new(move || raft.agreed_with_level()),
             members: Box::new(move || {
                 let rows = rows.members().into_iter();
                 rows.map(|row| (row.id, row.member.clone(), row.is_learner())).collect()
@@ -134,9 +142,10 @@ impl PeerListener {
         };
         let keepalive = config.raft.election_timeout;
         tracing::info!(addresses = ?acceptor.addresses(), "listening for other members");
-        let serving = peer::serve(
+        let serving = peer::serve_with_origin(
             handler,
             Arc::new(http),
+            origin,
             keepalive,
             connections.remove(0),
             stopping.clone(),

@@ -25,6 +25,7 @@ use super::open_files::Room;
 use super::peers::{self, PeerListener, Tools};
 use super::secured::{Listeners, Listening, Secured};
 use super::serving::{Pages, Serving};
+use super::stamp::StampUpdater;
 use super::threads::runtime;
 use super::wal_timing::WalTiming;
 use crate::auth::{KeyError, Tokens};
@@ -43,6 +44,9 @@ use crate::upkeep::{self, Space, SpaceOptions};
 /// How long the end waits for its last log lines to be written. They say why it has come, and where the
 /// disk is busy a file may take half a second for them.
 const LOG_FLUSH: Duration = Duration::from_secs(1);
+
+/// How often a starting member logs what it waits for.
+const START_LOG_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Why a node ended.
 #[derive(Debug, thiserror::Error)]
@@ -157,6 +161,7 @@ pub(super) struct Node {
     peers: PeerListener,
     compactor: Compactor,
     care: Care,
+    stamps: Arc<StampUpdater>,
     pub(super) removed: watch::Receiver<Revision>,
     pub(super) timing: Arc<WalTiming>,
     pub(super) traffic: Traffic,
@@ -179,8 +184,9 @@ impl Node {
         let write_here = Arc::new(WriteHere::default());
         let timing = Arc::new(WalTiming::new(Arc::clone(&metrics), Arc::clone(&write_here)));
         let integrity = Integrity::new(Arc::new(RealDisk), &config.member.data_dir.join("member"));
-        let Booted { identity, founders, wal, stores, store } =
+        let Booted { identity, stamp, founders, wal, stores, store } =
             boot(config, new, Some(Arc::clone(&timing) as _), &integrity)?;
+        let origin = stamp.origin();
         let traffic = Traffic::new(identity.member_id, Arc::clone(&metrics));
         let (store, applier) = match store {
             Ok(opened) => opened,
@@ -190,6 +196,7 @@ impl Node {
                     dialer: &dialer,
                     traffic: &traffic,
                     identity: &identity,
+                    origin: &origin,
                     wal: &wal,
                     stores: &stores,
                     integrity: &integrity,
@@ -209,6 +216,7 @@ impl Node {
         let space = Space::new(store.clone(), wal.clone(), space_options(config, &identity));
         let tools = Tools {
             dialer,
+            origin: Arc::clone(&origin),
             stores: Arc::clone(&stores),
             timing: Arc::clone(&timing),
             write_here,
@@ -224,6 +232,15 @@ impl Node {
         let leases = leases::room(config, Arc::clone(&lessor), options.start);
         let begun = RaftHandle::start(options, wal.clone(), store.clone(), applier).await;
         let (raft, handler) = begun.inspect_err(|_| leave_word(&store, &integrity))?;
+        // Not earlier: a refused start must not tie the wrong WAL or store to this member.
+        stamp.write_missing(stores.member_dir(), &wal_dir(config), &stores.current_dir());
+        let stamps = StampUpdater::start(
+            stamp,
+            Arc::clone(&origin),
+            wal.clone(),
+            Arc::clone(&stores),
+            raft.clone(),
+        );
         let limits = clients::proposer_limits(config);
         lessor.start(raft.clone(), raft.proposer(limits));
         tokio::spawn(Arc::clone(&space).watch(raft.clone(), raft.proposer(limits)));
@@ -239,6 +256,7 @@ impl Node {
             raft.clone(),
             handler,
             traffic.clone(),
+            origin,
             listening,
         );
         let compactor = Compactor::start(store.clone(), Arc::clone(&metrics), integrity);
@@ -257,6 +275,7 @@ impl Node {
             peers,
             compactor,
             care,
+            stamps,
             removed,
             timing,
             traffic,
@@ -273,10 +292,18 @@ impl Node {
     ) -> Result<Option<End>, NodeError> {
         let client_urls = bootstrap::text(&config.client.advertise_urls);
         let starting = async {
-            self.raft.recovered().await?;
+            wait_for(
+                "a leader, and for the committed entries to be applied",
+                self.raft.recovered(),
+            )
+            .await?;
             // Until then it would refuse whoever comes.
-            self.raft.far_behind().wait(false).await;
-            self.raft.publish(&config.member.name, &client_urls).await?;
+            wait_for("this member to catch up", self.raft.far_behind().wait(false)).await;
+            let origin = self.raft.establish_origin(&self.stamps.origin);
+            wait_for("the first entry to be committed", origin).await;
+            Arc::clone(&self.stamps).update().await;
+            let published = self.raft.publish(&config.member.name, &client_urls);
+            wait_for("the leader to commit this member's name and client URLs", published).await?;
             self.raft.version_agreed().await;
             self.care.compare().await;
             Ok::<_, StartError>(())
@@ -290,7 +317,7 @@ impl Node {
     }
 
     async fn finish(self, end: End) -> Result<(), NodeError> {
-        let Self { raft, wal, store, peers, compactor, care, .. } = self;
+        let Self { raft, wal, store, peers, compactor, care, stamps, .. } = self;
         if matches!(end, End::Failed(_)) {
             leave_word(&store, raft.integrity());
         }
@@ -302,7 +329,20 @@ impl Node {
         if let Err(error) = stopping.await {
             tracing::error!(%error, "compactor and scrubber did not stop cleanly");
         }
-        end.finish(&raft, &wal, peers).await
+        end.finish(&raft, &wal, peers).await?;
+        stamps.update().await;
+        Ok(())
+    }
+}
+
+/// Runs a step of the start-up, and logs what it waits for while it takes long.
+async fn wait_for<T>(what: &str, step: impl Future<Output = T>) -> T {
+    let mut step = Box::pin(step);
+    loop {
+        match tokio::time::timeout(START_LOG_INTERVAL, &mut step).await {
+            Ok(done) => return done,
+            Err(_) => tracing::info!(waiting_for = what, "not serving clients yet"),
+        }
     }
 }
 

@@ -11,7 +11,7 @@ use http::Uri;
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
 use rustls::pki_types::ServerName;
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadBuf};
 use tokio::net::{TcpStream, UnixStream};
 use tokio_rustls::{TlsConnector, client::TlsStream};
 use tonic::codegen::Service;
@@ -20,6 +20,9 @@ use super::traffic::{Connected, Open};
 use crate::config::Url;
 use crate::tls::{Complaints, HANDSHAKE_TIMEOUT, Other, Tls, is_alert, why};
 use crate::transport::{Socket, Stream, addresses_of};
+
+/// The bytes that an HTTP/2 client sends first.
+const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
 /// The protocol that a connection is for, in the words of the handshake.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,7 +50,14 @@ impl Dialer {
         match self.open_one(text, speak).await {
             Ok(socket) => {
                 let (url, complaints) = (text.to_owned(), Arc::clone(&self.complaints));
-                Ok(PeerSocket { socket, url, complaints, open: None })
+                Ok(PeerSocket {
+                    socket,
+                    url,
+                    complaints,
+                    open: None,
+                    preface_sent: 0,
+                    first_byte: None,
+                })
             }
             Err(error) => Err(io::Error::new(error.kind(), format!("{text}: {error}"))),
         }
@@ -170,6 +180,7 @@ impl Service<Uri> for Connector {
         };
         Box::pin(async move {
             let mut socket = first_of(urls, patience, open).await?;
+            tokio::time::timeout(patience, socket.wait_for_server()).await??;
             socket.open = Some(connected.begin());
             Ok(TokioIo::new(socket))
         })
@@ -185,6 +196,23 @@ pub(super) struct PeerSocket {
     complaints: Arc<Complaints>,
     /// Counts as a connection for as long as it is there.
     open: Option<Open>,
+    /// Bytes of the preface that are on the wire and that hyper has yet to write.
+    preface_sent: usize,
+    /// The server's first byte, until hyper reads it.
+    first_byte: Option<u8>,
+}
+
+impl PeerSocket {
+    /// Sends the preface and waits for the server's SETTINGS. A listen backlog or a proxy accepts
+    /// connections even for a member that is stopping. hyper would send requests at once, and after the
+    /// reset they could not be retried, because they might have been processed.
+    async fn wait_for_server(&mut self) -> io::Result<()> {
+        self.write_all(PREFACE).await?;
+        self.flush().await?;
+        self.first_byte = Some(self.read_u8().await?);
+        self.preface_sent = PREFACE.len();
+        Ok(())
+    }
 }
 
 impl AsyncRead for PeerSocket {
@@ -193,6 +221,10 @@ impl AsyncRead for PeerSocket {
         cx: &mut Context<'_>,
         into: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
+        if let Some(byte) = self.first_byte.take_if(|_| into.remaining() > 0) {
+            into.put_slice(&[byte]);
+            return Poll::Ready(Ok(()));
+        }
         let read = Pin::new(&mut self.socket).poll_read(cx, into);
         if let Poll::Ready(Err(error)) = &read
             && is_alert(error)
@@ -209,6 +241,11 @@ impl AsyncWrite for PeerSocket {
         cx: &mut Context<'_>,
         data: &[u8],
     ) -> Poll<io::Result<usize>> {
+        if self.preface_sent > 0 {
+            let skipped = self.preface_sent.min(data.len());
+            self.preface_sent -= skipped;
+            return Poll::Ready(Ok(skipped));
+        }
         Pin::new(&mut self.socket).poll_write(cx, data)
     }
 

@@ -19,13 +19,14 @@ use super::connect::Dialer;
 use super::link::{Lane, Link};
 use super::message::{Call, PeerError, Refusal, Refused};
 use super::traffic::{self, Traffic};
-use super::transport::{Answers, PeerTransport, Requests};
+use super::transport::{Answers, OriginId, PeerTransport, Requests};
 use crate::observe::metrics::PeerMetrics;
 use crate::raft::{ClusterId, MemberId};
 
 pub(super) const CLUSTER_HEADER: &str = "keelson-cluster-id";
 pub(super) const FROM_HEADER: &str = "keelson-from";
 pub(super) const TO_HEADER: &str = "keelson-to";
+pub(super) const ORIGIN_HEADER: &str = "keelson-origin";
 pub(super) const REFUSAL_HEADER: &str = "keelson-refusal";
 
 /// A gRPC transport; one for the process.
@@ -36,12 +37,13 @@ pub struct GrpcTransport {
     dialer: Dialer,
     patience: Duration,
     traffic: Traffic,
+    origin: OriginId,
     links: Mutex<BTreeMap<MemberId, Arc<Link>>>,
 }
 
 impl GrpcTransport {
-    /// A transport for a member. Connecting takes `patience` at the most, and a connection that is
-    /// silent for twice that long is given up.
+    /// A transport for a member. Connecting takes twice `patience` at the most, and a connection that is
+    /// silent for that long is given up.
     #[must_use]
     pub fn new(
         cluster: ClusterId,
@@ -50,7 +52,19 @@ impl GrpcTransport {
         patience: Duration,
         traffic: Traffic,
     ) -> Self {
-        Self { cluster, own, dialer, patience, traffic, links: Mutex::default() }
+        Self {
+            cluster,
+            own,
+            dialer,
+            patience,
+            traffic,
+            origin: OriginId::default(),
+            links: Mutex::default(),
+        }
+    }
+
+    pub(crate) fn with_origin(self, origin: OriginId) -> Self {
+        Self { origin, ..self }
     }
 
     fn link(&self, to: MemberId) -> Arc<Link> {
@@ -71,6 +85,9 @@ impl GrpcTransport {
         headers.insert(CLUSTER_HEADER, id(self.cluster.0));
         headers.insert(FROM_HEADER, id(self.own.0));
         headers.insert(TO_HEADER, id(to.0));
+        if let Some(origin) = self.origin.get() {
+            headers.insert(ORIGIN_HEADER, id(*origin));
+        }
         request
     }
 }
@@ -244,5 +261,11 @@ fn never_sent(status: &Status) -> bool {
     std::iter::successors(first, |error| error.source()).any(|error| {
         error.is::<tonic::ConnectError>()
             || error.downcast_ref::<hyper::Error>().is_some_and(hyper::Error::is_canceled)
+            || error.downcast_ref::<h2::Error>().is_some_and(is_unprocessed)
     })
+}
+
+/// h2 reports a graceful GOAWAY only to streams above its last stream id, which the server ignores.
+fn is_unprocessed(error: &h2::Error) -> bool {
+    error.is_remote() && error.is_go_away() && error.reason() == Some(h2::Reason::NO_ERROR)
 }

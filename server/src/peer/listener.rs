@@ -17,15 +17,18 @@ use tonic::codegen::Service;
 use super::link::FRAME_BYTES_MAX;
 use super::service::PeerService;
 use super::traffic::Traffic;
-use super::transport::PeerHandler;
+use super::transport::{OriginId, PeerHandler};
 use crate::raft::{Agreed, ClusterId, Member, MemberId};
-use crate::transport::{self, AtStop, Connections, Http, HttpOptions};
+use crate::transport::{self, Connections, Http, HttpOptions};
 
 /// Flow-control window of a stream, the counterpart of the sender's.
 const STREAM_WINDOW_BYTES: u32 = 8 << 20;
 
 /// Calls open at once on one connection: a follower's forwards, which its own limits bound below.
 const STREAMS_MAX: u32 = 1024;
+
+/// The longest time that an unresponsive peer delays a stop.
+const DRAIN_TIMEOUT_MAX: Duration = Duration::from_secs(5);
 
 /// Who the members are, as `/members` shows them: id, member, and whether it is a learner.
 type MemberRows = Vec<(MemberId, Member, bool)>;
@@ -67,9 +70,26 @@ pub async fn serve(
     connections: Connections,
     stop: watch::Receiver<bool>,
 ) {
-    let service = PeerServer::new(PeerService { handler, traffic: http.traffic.clone() })
-        .max_decoding_message_size(FRAME_BYTES_MAX)
-        .max_encoding_message_size(FRAME_BYTES_MAX);
+    serve_with_origin(handler, http, OriginId::default(), keepalive, connections, stop).await;
+}
+
+/// Like [`serve`], and refuses members of another origin.
+pub(crate) async fn serve_with_origin(
+    handler: Arc<dyn PeerHandler>,
+    http: Arc<PeerHttp>,
+    origin: OriginId,
+    keepalive: Duration,
+    connections: Connections,
+    stop: watch::Receiver<bool>,
+) {
+    let service = PeerServer::new(PeerService {
+        handler,
+        traffic: http.traffic.clone(),
+        origin,
+        stop: stop.clone(),
+    })
+    .max_decoding_message_size(FRAME_BYTES_MAX)
+    .max_encoding_message_size(FRAME_BYTES_MAX);
     let listener = Listener { service, http };
     let http = Http::new(HttpOptions {
         stream_window_bytes: STREAM_WINDOW_BYTES,
@@ -77,8 +97,9 @@ pub async fn serve(
         streams_max: STREAMS_MAX,
         keepalive_interval: Some(keepalive),
         keepalive_timeout: keepalive,
-        // An open append stream never ends by itself: the connection goes with it.
-        at_stop: AtStop::Drop,
+        // A follower that loses its connection cannot know whether its proposals were appended, and
+        // must let them time out. After a GOAWAY each one has a response or is known not to be processed.
+        drain_timeout: keepalive.min(DRAIN_TIMEOUT_MAX),
     });
     transport::serve(connections, http, stop, move |_| {
         let listener = listener.clone();

@@ -24,8 +24,10 @@ mod transport;
 
 pub use connect::Dialer;
 pub use grpc::GrpcTransport;
+pub(crate) use listener::serve_with_origin;
 pub use listener::{PeerHttp, serve};
 pub use message::{Call, Envelope, PeerError, Refusal, Refused};
 pub use remote::{RemoteCluster, RemoteError, RemoteMember, ask_members};
 pub use traffic::Traffic;
+pub(crate) use transport::OriginId;
 pub use transport::{Answers, PeerHandler, PeerTransport, Requests};

@@ -7,13 +7,14 @@ use futures_util::StreamExt;
 use futures_util::stream::BoxStream;
 use keelson_api::peer::Frame;
 use keelson_api::peer::peer_server::Peer;
+use tokio::sync::watch;
 use tonic::metadata::MetadataMap;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::grpc::{CLUSTER_HEADER, FROM_HEADER, REFUSAL_HEADER, TO_HEADER};
+use super::grpc::{CLUSTER_HEADER, FROM_HEADER, ORIGIN_HEADER, REFUSAL_HEADER, TO_HEADER};
 use super::message::{Call, Envelope, Refusal, Refused};
 use super::traffic::{self, Traffic};
-use super::transport::{Answers, PeerHandler, Requests};
+use super::transport::{Answers, OriginId, PeerHandler, Requests};
 use crate::observe::metrics::PeerMetrics;
 use crate::raft::{ClusterId, MemberId};
 
@@ -22,6 +23,8 @@ use crate::raft::{ClusterId, MemberId};
 pub(super) struct PeerService {
     pub(super) handler: Arc<dyn PeerHandler>,
     pub(super) traffic: Traffic,
+    pub(super) origin: OriginId,
+    pub(super) stop: watch::Receiver<bool>,
 }
 
 impl PeerService {
@@ -30,6 +33,17 @@ impl PeerService {
             refused(&Refused::new(Refusal::Malformed, "the call does not say who sends it to whom"))
         })?;
         self.handler.admit(&envelope).map_err(|why| refused(&why))?;
+        if let (Some(own), Some(other)) = (self.origin.get(), hex_header(headers, ORIGIN_HEADER))
+            && *own != other
+        {
+            let Envelope { from, to, .. } = envelope;
+            let text = format!(
+                "members {from} and {to} have different origins ({other:x} and {own:x}): the cluster was \
+                 bootstrapped or restored again without one of them; decide which data to keep, then \
+                 replace the other members"
+            );
+            return Err(refused(&Refused::new(Refusal::ForeignCluster, text)));
+        }
         Ok(From { member: envelope.from, traffic: self.traffic.of(envelope.from) })
     }
 
@@ -60,11 +74,12 @@ impl From {
     }
 }
 
+fn hex_header(headers: &MetadataMap, name: &str) -> Option<u64> {
+    u64::from_str_radix(headers.get(name)?.to_str().ok()?, 16).ok()
+}
+
 fn envelope(headers: &MetadataMap) -> Option<Envelope> {
-    let id = |name: &str| {
-        let text = headers.get(name)?.to_str().ok()?;
-        u64::from_str_radix(text, 16).ok()
-    };
+    let id = |name| hex_header(headers, name);
     Some(Envelope {
         cluster: ClusterId(id(CLUSTER_HEADER)?),
         from: MemberId(id(FROM_HEADER)?),
@@ -100,8 +115,14 @@ fn bodies(from: &From, request: Request<Streaming<Frame>>) -> Requests {
     Box::pin(whole.filter_map(std::future::ready))
 }
 
-fn frames(from: From, answers: Answers<Refused>) -> Response<Frames> {
-    let frames = answers.map(move |answer| {
+/// The stream ends when the node stops, so that its connection can close.
+fn frames(
+    from: From,
+    answers: Answers<Refused>,
+    mut stop: watch::Receiver<bool>,
+) -> Response<Frames> {
+    let stopped = async move { drop(stop.wait_for(|stop| *stop).await) };
+    let frames = answers.take_until(stopped).map(move |answer| {
         from.answered(&answer);
         match answer {
             Ok(body) => Ok(Frame { body }),
@@ -123,7 +144,7 @@ impl Peer for PeerService {
         let from = self.admit(request.metadata())?;
         let requests = bodies(&from, request);
         let answers = self.handler.append(from.member, requests);
-        Ok(frames(from, answers))
+        Ok(frames(from, answers, self.stop.clone()))
     }
 
     async fn snapshot(
@@ -131,9 +152,12 @@ impl Peer for PeerService {
         request: Request<Streaming<Frame>>,
     ) -> Result<Response<Self::SnapshotStream>, Status> {
         let from = self.admit(request.metadata())?;
+        if let Some(origin) = hex_header(request.metadata(), ORIGIN_HEADER) {
+            self.origin.get_or_init(|| origin);
+        }
         let requests = bodies(&from, request);
         let answers = self.handler.snapshot(from.member, requests);
-        Ok(frames(from, answers))
+        Ok(frames(from, answers, self.stop.clone()))
     }
 
     async fn heartbeat(&self, request: Request<Frame>) -> Result<Response<Frame>, Status> {

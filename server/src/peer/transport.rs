@@ -1,5 +1,6 @@
 //! The seam between Raft and whatever carries its messages.
 
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -8,6 +9,9 @@ use futures_util::stream::BoxStream;
 
 use super::message::{Call, Envelope, PeerError, Refused};
 use crate::raft::MemberId;
+
+/// The origin id of this member's history, once it is known. Members with different ones refuse each other.
+pub(crate) type OriginId = Arc<OnceLock<u64>>;
 
 /// What goes out on a stream.
 pub type Requests = BoxStream<'static, Bytes>;

@@ -10,22 +10,29 @@
 //! be committed and drops the rest, acknowledged or not.) Memberships in the log, joint ones among
 //! them, come to be applied on the way to the last one and mean nothing any more.
 //!
+//! The lost members may have issued higher terms and revisions than this one knows. So the new term
+//! comes from the clock, and a revision jump precedes the membership. That holds for a member that is
+//! alone already, too: its directory may be an old copy.
+//!
 //! A kill at any moment is harmless. Before the entry is durable nothing has happened but that a
 //! term was passed over, and this member waits for the others as before, or is told again to go on
 //! alone. After it, this member is alone with the flag or without it.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
-use keelson_store::Store;
-use keelson_wal::Wal;
+use bytes::Bytes;
+use keelson_store::{Payload, Store};
+use keelson_wal::{EntryId, Wal};
 use openraft::EntryPayload;
 
 use super::codec::{self, AppliedMembership, CodecError};
+use super::feature_level::REVISION_JUMP;
 use super::log_store::{entry_id, waited};
-use super::types::{LogId, Member, MemberId, Membership, StoredMembership, Vote};
-
-/// Bytes of the log that are looked at in one go.
-const READ_CHUNK_BYTES: usize = 4 << 20;
+use super::roster::replayed;
+use super::terms;
+use super::types::{Batch, LogId, Member, MemberId, Membership, Vote};
+use super::version::Version;
 
 /// Why a member cannot go on alone.
 #[derive(Debug, thiserror::Error)]
@@ -50,52 +57,38 @@ pub enum ForceError {
     Entry(#[from] CodecError),
 }
 
-/// Makes this member the only one of its cluster, if it is not that already.
+/// Makes this member the only one of its cluster.
 pub(super) async fn force(
     own: MemberId,
     wal: &Wal,
     store: &Store,
     applied: &AppliedMembership,
+    (version, unix_time): (Version, Duration),
 ) -> Result<(), ForceError> {
-    let last = last_membership(wal, &applied.stored)?;
+    let latest = replayed::<ForceError>(wal, store, applied)?;
+    let last = latest.stored.membership();
     if last.nodes().next().is_none() {
         return Err(ForceError::NoData);
     }
     let node = last.get_node(&own).filter(|_| !applied.removed.contains(&own));
     let node = node.cloned().ok_or(ForceError::Removed(own))?;
     let alone = alone(own, node);
-    if last == alone {
+    if *last == alone {
         tracing::warn!(member = %own, "--force-new-cluster: this member is alone already");
-        return Ok(());
+    } else {
+        tell_dropped(own, last);
     }
-    tell_dropped(own, &last);
-    append(own, wal, store, alone).await
+    let level = codec::encode_agreement(latest.agreed.requiring(REVISION_JUMP, version));
+    let jump = Batch([&[codec::TAG_COMMANDS], Payload::REVISION_JUMP].concat().into());
+    let payloads =
+        [EntryPayload::Normal(level), EntryPayload::Normal(jump), EntryPayload::Membership(alone)];
+    append(own, wal, store, payloads.map(codec::encode_payload), unix_time).await
 }
 
 /// The membership of a cluster of one.
 fn alone(own: MemberId, node: Member) -> Membership {
     let nodes = BTreeMap::from([(own, Member { joining: false, ..node })]);
     Membership::new(vec![BTreeSet::from([own])], nodes).expect("its only voter is a node")
-}
-
-/// The last membership in the log, or the one that was applied.
-fn last_membership(wal: &Wal, applied: &StoredMembership) -> Result<Membership, ForceError> {
-    let mut last = applied.membership().clone();
-    let state = wal.state();
-    let end = state.last.map_or(0, |id| id.index.0 + 1);
-    let mut next = state.purged.map_or(0, |id| id.index.0 + 1);
-    while next < end {
-        let entries = wal.entries(next..end, READ_CHUNK_BYTES)?;
-        let Some(read) = entries.last() else { break };
-        next = read.id.index.0 + 1;
-        let at = applied.log_id().map(|at| at.index);
-        for entry in entries.iter().filter(|entry| Some(entry.id.index.0) > at) {
-            if let EntryPayload::Membership(membership) = codec::decode_payload(&entry.payload)? {
-                last = membership;
-            }
-        }
-    }
-    Ok(last)
 }
 
 fn tell_dropped(own: MemberId, last: &Membership) {
@@ -110,12 +103,13 @@ fn tell_dropped(own: MemberId, last: &Membership) {
     tracing::warn!(member = %own, "--force-new-cluster: going on as the only member");
 }
 
-/// Puts the membership at the end of the log, under a term of its own.
+/// Appends the entries to the log in a new term.
 async fn append(
     own: MemberId,
     wal: &Wal,
     store: &Store,
-    membership: Membership,
+    payloads: [Bytes; 3],
+    unix_time: Duration,
 ) -> Result<(), ForceError> {
     let stopped = |_| keelson_wal::Error::Closed;
     let applied = store.applied().map(|at| codec::log_id(at.term.0, at.index.0));
@@ -131,14 +125,20 @@ async fn append(
     }
     let voted = wal.vote().map(codec::decode_vote).transpose()?;
     let known = voted.map_or(0, |vote| vote.leader_id().term);
-    let term = known.max(last.as_ref().map_or(0, |at| at.leader_id.term)) + 1;
+    let known = known.max(last.as_ref().map_or(0, |at| at.leader_id.term));
+    let term = terms::after_recovery(known, unix_time);
+    tracing::warn!(
+        term,
+        "--force-new-cluster: the term and the revision jump ahead, which requires feature level 2; \
+         remove the flag before the next start"
+    );
     let (done, saved) = waited();
     wal.save_vote(codec::encode_vote(&Vote::new(term, own)), done)?;
     saved.await.map_err(stopped)??;
-    let at = codec::log_id(term, last.map_or(0, |at| at.index + 1));
-    let payload = codec::encode_payload(EntryPayload::Membership(membership));
+    let entry = |(index, payload)| keelson_wal::Entry { id: EntryId::new(term, index), payload };
+    let entries = (last.map_or(0, |at| at.index + 1)..).zip(payloads).map(entry);
     let (done, appended) = waited();
-    wal.append(vec![keelson_wal::Entry { id: entry_id(&at), payload }], done)?;
+    wal.append(entries.collect(), done)?;
     appended.await.map_err(stopped)??;
     Ok(())
 }

@@ -11,8 +11,11 @@ use keelson_wal::{Options, Wal, WriterMode};
 use openraft::EntryPayload;
 
 use super::*;
+use crate::raft::types::StoredMembership;
 
 const OWN: MemberId = MemberId(1);
+const TERM: u64 = 6_431_040_000;
+const SERVER: (Version, Duration) = (Version::new(3, 7, 2), Duration::from_secs(1_800_000_000));
 
 fn open(disk: &FaultyDisk) -> Result<Wal, keelson_wal::Error> {
     let options =
@@ -38,7 +41,7 @@ fn member(id: u64) -> Member {
 fn entry(
     term: u64,
     index: u64,
-    payload: EntryPayload<super::super::types::Batch, MemberId, Member>,
+    payload: EntryPayload<Batch, MemberId, Member>,
 ) -> keelson_wal::Entry {
     let payload = codec::encode_payload(payload);
     keelson_wal::Entry { id: entry_id(&codec::log_id(term, index)), payload }
@@ -76,7 +79,7 @@ fn store_at(term: u64, index: u64) -> Store {
 }
 
 async fn forced(wal: &Wal) -> Result<(), ForceError> {
-    force(OWN, wal, &empty_store(), &AppliedMembership::default()).await
+    force(OWN, wal, &empty_store(), &AppliedMembership::default(), SERVER).await
 }
 
 fn vote(wal: &Wal) -> Vote {
@@ -84,7 +87,8 @@ fn vote(wal: &Wal) -> Vote {
 }
 
 fn last(wal: &Wal) -> Membership {
-    last_membership(wal, &StoredMembership::default()).unwrap()
+    let latest = replayed::<ForceError>(wal, &empty_store(), &AppliedMembership::default());
+    latest.unwrap().stored.membership().clone()
 }
 
 #[tokio::test]
@@ -93,10 +97,10 @@ async fn the_last_entry_names_this_member_alone_under_a_term_of_its_own() {
     let wal = open(&disk).unwrap();
     forced(&wal).await.unwrap();
     assert_eq!(last(&wal), alone(OWN, member(1)));
-    assert_eq!(last_of(&wal), Some(codec::log_id(7, 4)), "behind all it had");
-    assert_eq!(vote(&wal), Vote::new(7, OWN));
+    assert_eq!(last_of(&wal), Some(codec::log_id(TERM, 6)), "behind all it had");
+    assert_eq!(vote(&wal), Vote::new(TERM, OWN));
     forced(&wal).await.unwrap();
-    assert_eq!(last_of(&wal), Some(codec::log_id(7, 4)), "once is enough");
+    assert_eq!(last_of(&wal), Some(codec::log_id(TERM + 1_000_000, 9)), "it jumps again");
 }
 
 #[tokio::test]
@@ -119,7 +123,7 @@ async fn power_may_fail_at_any_step() {
             assert!(is_alone || !done, "step {step}: it was told that it is alone");
             assert!(is_alone || last(&wal) == membership(&[&[1, 2, 3], &[1, 2]]), "step {step}");
             if is_alone {
-                assert!(vote(&wal) >= Vote::new(7, OWN), "the term came first");
+                assert!(vote(&wal) >= Vote::new(TERM, OWN), "the term came first");
             }
             assert!(wal.state().last.unwrap().index.0 >= 3, "nothing is dropped");
             forced(&wal).await.unwrap();
@@ -140,8 +144,8 @@ async fn a_log_that_ends_before_the_store_goes_on_behind_it() {
         stored: StoredMembership::new(Some(codec::log_id(1, 0)), membership(&[&[1, 2, 3]])),
         ..AppliedMembership::default()
     };
-    force(OWN, &wal, &store_at(5, 9), &applied).await.unwrap();
-    assert_eq!(last_of(&wal), Some(codec::log_id(7, 10)));
+    force(OWN, &wal, &store_at(5, 9), &applied, SERVER).await.unwrap();
+    assert_eq!(last_of(&wal), Some(codec::log_id(TERM, 12)));
     assert_eq!(wal.state().purged.map(|at| at.index.0), Some(9));
 }
 
@@ -153,9 +157,9 @@ async fn a_store_says_who_the_members_are_where_the_log_does_not() {
         stored: StoredMembership::new(Some(codec::log_id(2, 5)), joint),
         ..AppliedMembership::default()
     };
-    force(OWN, &wal, &store_at(2, 8), &applied).await.unwrap();
+    force(OWN, &wal, &store_at(2, 8), &applied, SERVER).await.unwrap();
     assert_eq!(last(&wal), alone(OWN, member(1)));
-    assert_eq!(last_of(&wal), Some(codec::log_id(3, 9)));
+    assert_eq!(last_of(&wal), Some(codec::log_id(TERM, 11)));
 }
 
 #[tokio::test]
@@ -163,11 +167,12 @@ async fn without_data_or_a_place_among_the_members_there_is_nothing_to_force() {
     let wal = open(&FaultyDisk::new(1)).unwrap();
     assert!(matches!(forced(&wal).await, Err(ForceError::NoData)));
     let wal = open(&half_changed()).unwrap();
-    let stranger = force(MemberId(9), &wal, &empty_store(), &AppliedMembership::default()).await;
+    let stranger =
+        force(MemberId(9), &wal, &empty_store(), &AppliedMembership::default(), SERVER).await;
     assert!(matches!(stranger, Err(ForceError::Removed(MemberId(9)))));
     let removed =
         AppliedMembership { removed: BTreeSet::from([OWN]), ..AppliedMembership::default() };
-    let removed = force(OWN, &wal, &empty_store(), &removed).await;
+    let removed = force(OWN, &wal, &empty_store(), &removed, SERVER).await;
     assert!(matches!(removed, Err(ForceError::Removed(OWN))));
     assert_eq!(last_of(&wal), Some(codec::log_id(4, 3)), "nothing was written");
 }

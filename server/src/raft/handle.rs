@@ -9,7 +9,7 @@ use keelson_store::Store;
 use openraft::async_runtime::WatchReceiver;
 use parking_lot::Mutex;
 use tokio::sync::watch;
-use tokio::time::MissedTickBehavior;
+use tokio::time::{Instant, MissedTickBehavior};
 
 use super::barrier::ReadBarrier;
 use super::change::{Change, ChangeError, Row};
@@ -36,6 +36,10 @@ pub(crate) type Raft = openraft::Raft<TypeConfig, StateMachine>;
 
 /// Pause before a start asks again who leads.
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
+
+/// A slow disk makes a member transfer leadership at most this often. If all disks are slow,
+/// leadership would otherwise never settle.
+const SLOW_DISK_TRANSFER_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Why leadership did not move.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -169,7 +173,8 @@ impl RaftHandle {
     /// What the members have agreed on.
     #[must_use]
     pub fn agreed(&self) -> Agreed {
-        self.roster.agreed()
+        let agreed = self.roster.agreed();
+        Agreed { version: agreed.version.map(Version::of_cluster), ..agreed }
     }
 
     /// Whether the cluster may be downgraded to a version, as this member knows it.
@@ -339,12 +344,15 @@ impl RaftHandle {
             return Ok(());
         }
         let (raft, timeout) = ((&self.raft, &self.log), self.election_timeout);
-        let moved = transfer::to(raft, &self.leadership, self.id, to, timeout).await;
+        let moved = transfer::is_ready_to_lead(raft, &*self.routes.transport, to, timeout).await
+            && transfer::to(raft, &*self.routes.transport, &self.leadership, self.id, to, timeout).await == Some(to)
+            // A new leader's status names it once a quorum has acknowledged it.
+            && self.index.ask_leader(to).await.is_ok();
         if moved { Ok(()) } else { Err(MoveError::Timeout) }
     }
 
     /// Hands leadership to whoever can take it, before this member stops. Returns when another
-    /// member leads, at once if this one does not, and two election timeouts after the last of those that
+    /// member leads, at once if this one does not, and ten election timeouts after the last of those that
     /// could take it was asked at the latest.
     pub async fn hand_over(&self) {
         if self.leadership.borrow().leader != Some(self.id) {
@@ -356,7 +364,8 @@ impl RaftHandle {
         if let Some(to) = successor {
             // Not having been in time is logged; the others will elect somebody.
             let (raft, timeout) = ((&self.raft, &self.log), self.election_timeout);
-            let _moved: bool = transfer::to(raft, &self.leadership, self.id, to, timeout).await;
+            transfer::to(raft, &*self.routes.transport, &self.leadership, self.id, to, timeout)
+                .await;
         }
     }
 
@@ -381,6 +390,7 @@ impl RaftHandle {
         let mut tick = tokio::time::interval(every);
         tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut told = false;
+        let mut transferred: Option<Instant> = None;
         loop {
             tick.tick().await;
             let stuck = pending();
@@ -389,14 +399,16 @@ impl RaftHandle {
                 tracing::warn!(pending = ?stuck, "the disk does not complete writes to the log");
             }
             told = too_long;
-            if too_long {
+            let leads = || self.leadership.borrow().leader == Some(self.id);
+            let is_due = transferred.is_none_or(|at| at.elapsed() > SLOW_DISK_TRANSFER_INTERVAL);
+            if too_long && is_due && leads() {
                 self.hand_over().await;
+                transferred = (!leads()).then(Instant::now);
             }
         }
     }
 
-    /// Has this member send heartbeats while it leads. Those that Raft sends by itself are further
-    /// apart, as it waits for an answer no longer than from one to the next.
+    /// Has this member send heartbeats while it leads.
     pub(super) async fn beat(self, every: Duration) {
         let metrics = self.raft.server_metrics();
         let mut tick = tokio::time::interval(every);
@@ -468,8 +480,11 @@ impl RaftHandle {
             if let Err(error) = &metrics.borrow_and_update().running_state {
                 return error.to_string();
             }
-            if metrics.changed().await.is_err() {
-                return "raft is gone".to_owned();
+            tokio::select! {
+                changed = metrics.changed() => if changed.is_err() {
+                    return "raft is gone".to_owned();
+                },
+                reason = self.roster.diverged() => return reason,
             }
         }
     }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use keelson_store::Store;
 use keelson_store::types::LogPosition;
-use keelson_wal::{Health, LogIndex, Wal};
+use keelson_wal::{Health, Wal};
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::Fatal;
 use tokio::time::MissedTickBehavior;
@@ -14,7 +14,6 @@ use tokio::time::MissedTickBehavior;
 use super::handle::RaftHandle;
 use super::snapshot::{Outgoing, Stores};
 use super::types::TypeConfig;
-use crate::integrity::LogDamage;
 
 /// How often the log's head is looked at for purging, and the store for flushing.
 const HOUSEKEEPING_INTERVAL: Duration = Duration::from_secs(1);
@@ -163,8 +162,8 @@ impl Housekeeping {
             if self.purge(room, &mut overdue).await.is_err() {
                 return;
             }
-            if let Some(damage) = self.handle.integrity.log_damage()
-                && self.cut_out(&damage, persisted).await.is_err()
+            if let Some(upto) = self.last_corrupt_entry()
+                && self.cut_out(upto, persisted).await.is_err()
             {
                 return;
             }
@@ -185,14 +184,21 @@ impl Housekeeping {
         }
     }
 
+    /// The last entry that must be purged because of corruption.
+    fn last_corrupt_entry(&self) -> Option<u64> {
+        let RaftHandle { integrity, log, .. } = &self.handle;
+        let segment = integrity.log_damage().and_then(|damage| self.wal.freed_by(damage.segment));
+        let entry = log.unreadable.lock().filter(|index| *index >= log.first_index());
+        entry.max(segment.map(|index| index.0))
+    }
+
     /// Purges the log until it lets go of a damaged segment, as soon as the store holds what was in it:
     /// members that lag get a snapshot instead. The scrubber sees when the file is gone.
     async fn cut_out(
         &self,
-        damage: &LogDamage,
+        upto: u64,
         persisted: Option<LogPosition>,
     ) -> Result<(), Fatal<TypeConfig>> {
-        let Some(LogIndex(upto)) = self.wal.freed_by(damage.segment) else { return Ok(()) };
         if self.handle.store.applied().is_none_or(|at| at.index.0 < upto) {
             return Ok(());
         }
@@ -202,6 +208,8 @@ impl Housekeeping {
         let described = self.handle.raft.metrics().borrow_watched().snapshot;
         if described.is_some_and(|at| at.index >= upto) {
             self.handle.raft.trigger().purge_log(upto).await?;
+            // openraft purges nothing that it is sending, and it cannot finish sending this.
+            self.outgoing.give_up(upto);
         }
         Ok(())
     }
@@ -209,7 +217,12 @@ impl Housekeeping {
     /// How far the store has flushed, and how much room the disks have. Either may have to wait for them.
     async fn look(&self) -> io::Result<(Option<LogPosition>, Room)> {
         let (store, room) = (self.handle.store.clone(), Arc::clone(&self.room));
-        let looking = tokio::task::spawn_blocking(move || (store.persisted(), room()));
+        let stores = Arc::clone(&self.stores);
+        let looking = tokio::task::spawn_blocking(move || {
+            let room = room();
+            stores.expire_replaced(room != Room::Enough);
+            (store.persisted(), room)
+        });
         let (persisted, disks) = looking.await.map_err(io::Error::other)?;
         Ok((persisted.map_err(io::Error::other)?, disks))
     }

@@ -2,18 +2,22 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::{StreamExt, stream};
 use keelson_store::command;
 use openraft::async_runtime::WatchReceiver;
-use openraft::raft::{AppendEntriesRequest, StreamAppendError, StreamAppendResult, VoteRequest};
+use openraft::raft::{
+    AppendEntriesRequest, StreamAppendError, StreamAppendResult, VoteRequest, VoteResponse,
+};
 use parking_lot::Mutex;
 use tokio::sync::{oneshot, watch};
 
 use super::change_wire;
 use super::codec::{self, CodecError, Proposed};
+use super::election::{ElectionState, rejects_candidates};
 use super::handle::Raft;
 use super::leadership::{Heard, Leadership};
 use super::lease_desk::LeaseDesk;
@@ -41,6 +45,7 @@ pub(crate) struct Inbound {
     pub(crate) own: MemberId,
     pub(crate) roster: Arc<Roster>,
     pub(crate) heard: Arc<Heard>,
+    pub(crate) election_timeout: Duration,
     pub(crate) leadership: watch::Receiver<Leadership>,
     pub(crate) reconfigurer: Arc<Reconfigurer>,
     pub(crate) incoming: Arc<Incoming>,
@@ -73,7 +78,8 @@ impl Inbound {
             let own = self.cluster;
             let text = format!(
                 "member {from} belongs to cluster {cluster}, this member to cluster {own}: their \
-                 --initial-cluster or --initial-cluster-token differ"
+                 --initial-cluster or --initial-cluster-token differ, or they were not restored from the \
+                 same backup with the same flags"
             );
             return Err(Refused::new(Refusal::ForeignCluster, text));
         }
@@ -157,6 +163,33 @@ impl Inbound {
         })
     }
 
+    /// A current leader has every entry that this member has applied. If it names a later term at such an
+    /// index, a majority has lost its data or was started from old copies. Following it would mix
+    /// two histories, or replace the only copy of the old one.
+    fn check_history(
+        &self,
+        from: MemberId,
+        request: &AppendEntriesRequest<TypeConfig>,
+    ) -> Result<(), Refused> {
+        let metrics = self.raft.metrics();
+        let metrics = metrics.borrow_watched();
+        let is_current = request.vote.leader_id().term >= metrics.current_term;
+        let Some(applied) = metrics.last_applied.filter(|_| is_current) else { return Ok(()) };
+        let entries = request.entries.iter().map(|entry| entry.log_id);
+        let mut named = entries.chain(request.prev_log_id).chain(request.leader_commit);
+        let Some(other) = named.find(|id| id.index <= applied.index && *id > applied) else {
+            return Ok(());
+        };
+        let reason = format!(
+            "leader {from} has another history (entry {other}, but member {} has applied {applied}): \
+             the other members were wiped, restored or started from old copies; keep this data \
+             directory if you need the old data, then remove the member and add it again",
+            self.own
+        );
+        self.roster.diverge(reason.clone());
+        Err(Refused::new(Refusal::ForeignCluster, reason))
+    }
+
     /// The leader lives. The answer does not wait for entries that are on their way to the disk:
     /// it says that this member follows, not what it holds. Raft itself is asked, so that a vote
     /// given to somebody else meanwhile is seen.
@@ -164,6 +197,7 @@ impl Inbound {
         let (request, forsaken) = wire::decode_heartbeat(body).map_err(malformed)?;
         let (vote, prev) = (request.vote, request.prev_log_id);
         self.believe(from, &vote)?;
+        self.check_history(from, &request)?;
         let slow = self.follow(request);
         let answer = tokio::select! {
             biased;
@@ -221,13 +255,36 @@ impl Inbound {
         std::future::pending().await
     }
 
-    async fn vote(&self, from: MemberId, body: Bytes, pre: bool) -> Result<Bytes, Refused> {
+    fn candidate(&self, from: MemberId, body: Bytes) -> Result<VoteRequest<TypeConfig>, Refused> {
         let request = wire::decode_vote_request(body).map_err(malformed)?;
         self.known_candidate(from, &request)?;
         self.believe(from, &request.vote)?;
-        let answer =
-            if pre { self.raft.pre_vote(request).await } else { self.raft.vote(request).await };
-        Ok(wire::encode_vote_answer(&answer.map_err(|error| stopping(&error))?))
+        Ok(request)
+    }
+
+    async fn pre_vote(&self, from: MemberId, body: Bytes) -> Result<Bytes, Refused> {
+        let request = self.candidate(from, body)?;
+        let state = ElectionState::read(&self.raft, self.own).await;
+        let vote = state.ok_or_else(|| stopping(&"raft has stopped"))?.vote;
+        let last = self.log.last();
+        let granted = request.vote >= vote
+            && request.last_log_id >= last
+            && !rejects_candidates(&self.heard, self.election_timeout);
+        Ok(wire::encode_vote_answer(&VoteResponse::new(vote, last, granted)))
+    }
+
+    async fn vote(&self, from: MemberId, body: Bytes) -> Result<Bytes, Refused> {
+        let mut request = self.candidate(from, body)?;
+        // The flag's only effect is that openraft ignores its own leader lease, which is longer than
+        // ours and is renewed even by a leader that has no quorum.
+        request.leadership_transfer |= !rejects_candidates(&self.heard, self.election_timeout);
+        let answer = self.raft.vote(request).await.map_err(|error| stopping(&error))?;
+        if answer.vote_granted {
+            self.heard.reset_election_timer();
+            let term = answer.vote.leader_id().term;
+            tracing::info!(candidate = %from, term, "voted in a leader election");
+        }
+        Ok(wire::encode_vote_answer(&answer))
     }
 
     async fn transfer(&self, body: Bytes) -> Result<Bytes, Refused> {
@@ -300,6 +357,7 @@ impl Inbound {
             },
         };
         self.believe(from, &request.vote).ok()?;
+        self.check_history(from, &request).ok()?;
         let entries = self.log.cut_to_room(&self.raft, &mut request.entries).await;
         if !entries.is_empty() {
             let prev_log_id = Some(request.entries.last()?.log_id);
@@ -329,8 +387,8 @@ impl Inbound {
     async fn answer(&self, from: MemberId, call: Call, body: Bytes) -> Result<Bytes, Refused> {
         match call {
             Call::Heartbeat => self.heartbeat(from, body).await,
-            Call::Vote => self.vote(from, body, false).await,
-            Call::PreVote => self.vote(from, body, true).await,
+            Call::Vote => self.vote(from, body).await,
+            Call::PreVote => self.pre_vote(from, body).await,
             Call::TransferLeader => self.transfer(body).await,
             Call::ReadIndex => self.read_index(from, body).await,
             Call::Propose => self.propose(from, body).await,

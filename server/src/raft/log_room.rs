@@ -62,7 +62,9 @@ impl LogStore {
                 return None;
             }
         }
-        Some(Turn { _while_near: while_near, _gate: Arc::clone(&self.gate).read_owned().await })
+        let turn =
+            Turn { _while_near: while_near, _gate: Arc::clone(&self.gate).read_owned().await };
+        self.lease_end.lock().is_none_or(|end| tokio::time::Instant::now() < end).then_some(turn)
     }
 
     /// Keeps further batches back, and returns once all that this leader's log has is committed. Whoever

@@ -24,7 +24,7 @@ use super::write_here::WriteHere;
 
 /// Entries are handed to apply and replication in pieces of about this many bytes, so that a long
 /// backlog never sits in memory whole.
-const READ_CHUNK_BYTES: usize = 4 << 20;
+pub(super) const READ_CHUNK_BYTES: usize = 4 << 20;
 
 /// The log as openraft sees it; clones share one wal.
 #[derive(Clone, Debug)]
@@ -35,11 +35,23 @@ pub(crate) struct LogStore {
     pub(super) turns: Arc<Mutex<()>>,
     /// Held by who hands batches to Raft, or by one who keeps all of them back.
     pub(super) gate: Arc<RwLock<()>>,
+    /// When this leader stops taking proposals unless a quorum answers first; `None` for a single voter.
+    /// Another member may lead by then, and the proposals would be lost.
+    pub(super) lease_end: Arc<parking_lot::Mutex<Option<tokio::time::Instant>>>,
+    /// The highest entry that replication could not read. Housekeeping purges the log past it.
+    pub(super) unreadable: Arc<parking_lot::Mutex<Option<u64>>>,
 }
 
 impl LogStore {
     pub(crate) fn new(wal: Wal, write_here: Arc<WriteHere>) -> Self {
-        Self { wal, write_here, turns: Arc::default(), gate: Arc::default() }
+        Self {
+            wal,
+            write_here,
+            turns: Arc::default(),
+            gate: Arc::default(),
+            lease_end: Arc::default(),
+            unreadable: Arc::default(),
+        }
     }
 
     /// Reads entries of `range` that are in the log, up to `bytes_max`, at least one if there is
@@ -58,6 +70,28 @@ impl LogStore {
         let log = self.clone();
         let reading = tokio::task::spawn_blocking(move || log.read(range, READ_CHUNK_BYTES));
         reading.await.map_err(io::Error::other)?
+    }
+
+    /// Like `read_piece`, but returns nothing for a corrupt entry, because any error would stop Raft.
+    /// The follower gets a snapshot once the entry is purged.
+    async fn read_for_follower(&self, range: Range<u64>) -> io::Result<Vec<Entry>> {
+        let mut range = self.clip(&range);
+        loop {
+            match self.read_piece(range.clone()).await {
+                Err(error) if is_corruption(&error) && range.end - range.start > 1 => {
+                    range.end = range.start.midpoint(range.end);
+                }
+                Err(error) if is_corruption(&error) => {
+                    let (mut known, index) = (self.unreadable.lock(), range.start);
+                    if *known < Some(index) {
+                        *known = Some(index);
+                        tracing::error!(%error, index, "cannot read a WAL entry: the follower gets a snapshot");
+                    }
+                    return Ok(Vec::new());
+                }
+                read => return read,
+            }
+        }
     }
 
     /// The first entry that is there, or would be the next.
@@ -96,6 +130,11 @@ impl LogStore {
         };
         from.max(first)..to.min(end)
     }
+}
+
+fn is_corruption(error: &io::Error) -> bool {
+    let cause = error.get_ref().and_then(|cause| cause.downcast_ref());
+    matches!(cause, Some(wal::Error::Corrupt { .. } | wal::Error::Io { .. }))
 }
 
 fn decode_entry(entry: wal::Entry) -> io::Result<Entry> {
@@ -145,7 +184,7 @@ impl RaftLogReader<TypeConfig> for LogStore {
         // Another leader's may take their place before they are read. What was sent before does not lead to
         // those.
         let first = self.wal.entry_id(wal::LogIndex(start)).map_err(io::Error::other)?;
-        let mut entries = self.read_piece(self.clip(&(start..end))).await?;
+        let mut entries = self.read_for_follower(start..end).await?;
         if entries.first().map(|entry| entry_id(&entry.log_id)) != first {
             entries.clear();
         }

@@ -15,7 +15,7 @@
 //!  ReadBarrier ─▶ read_index ─▶ openraft, here or at the leader
 //!
 //!  network (out), inbound (in): other members, in the bytes of wire; snapshot: whole stores
-//!  change, reconfigure: who the members are     leadership, transfer: who leads
+//!  change, reconfigure: who the members are     election, leadership, transfer: who leads
 //!  roll_call: who can take part in a change     version: what they agree on beside it
 //!  quarantine, rebuild: a member whose store is not to be relied on, and how it gets another
 //!  far_behind: a member that would answer too late
@@ -34,17 +34,21 @@ mod cluster_test;
 mod codec;
 #[cfg(feature = "planted-defects")]
 pub(crate) mod defects;
+mod election;
 mod far_behind;
+mod feature_level;
 mod flights;
 mod force_new;
 mod handle;
 mod housekeeping;
 mod inbound;
+mod leader_log;
 mod leadership;
 mod lease_desk;
 mod log_room;
 mod log_store;
 mod network;
+mod origin;
 mod planted;
 mod proposer;
 mod quarantine;
@@ -72,16 +76,20 @@ pub use barrier::{BarrierError, ReadBarrier};
 pub use change::{Change, ChangeError, Row};
 pub use codec::CodecError;
 pub(crate) use far_behind::FarBehind;
+pub use feature_level::FEATURE_LEVEL;
+pub(crate) use feature_level::check_level;
 pub use force_new::ForceError;
 pub use handle::{MoveError, RaftHandle, RaftStatus};
 pub use housekeeping::{LogKeep, Room};
 pub(crate) use leadership::Leadership;
 pub use lease_desk::LeaseDesk;
 pub use planted::{FIRST_POSITION, first_membership, plant};
+pub(crate) use planted::{first_membership_with_jump, start_recovery_term};
 pub(crate) use proposer::Late;
 pub use proposer::{Phases, Proposal, ProposeError, Proposer, ProposerLimits, QueueLoad};
 pub use reconfigure::ChangeRules;
 pub use replay::{ReplayError, replay};
+pub(crate) use roster::other_owner;
 pub use roster::{members_of, owner_of};
 pub(crate) use snapshot::{FileRow, Scratch};
 pub use snapshot::{OpenEngine, Stores, StoresError};

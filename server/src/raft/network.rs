@@ -20,6 +20,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::codec::CodecError;
+use super::election::has_lost_its_log;
 use super::snapshot::Outgoing;
 use super::state_machine::SnapshotDir;
 use super::terms::{self, Leap};
@@ -50,6 +51,7 @@ pub(crate) struct Pace {
 #[derive(Debug)]
 pub(crate) struct Peer {
     to: MemberId,
+    member: Member,
     /// Carries heartbeats alone: single calls, which wait behind no entries.
     heartbeats: bool,
     transport: Arc<dyn PeerTransport>,
@@ -64,7 +66,15 @@ impl Peers {
         self.transport.know(to, &node.peer_urls);
         let (transport, outgoing) = (Arc::clone(&self.transport), Arc::clone(&self.outgoing));
         let pace = self.pace.clone();
-        Peer { to, heartbeats, transport, outgoing, pace, last_heartbeat: None }
+        Peer {
+            to,
+            member: node.clone(),
+            heartbeats,
+            transport,
+            outgoing,
+            pace,
+            last_heartbeat: None,
+        }
     }
 }
 
@@ -116,19 +126,18 @@ impl Peer {
         self.transport.call(self.to, call, body, option.hard_ttl()).await.map_err(failed)
     }
 
-    /// Asks for a vote, or whether there would be one.
     async fn ask_for_vote(
         &self,
-        call: Call,
         request: &VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, Failed> {
-        let body = self.call(call, wire::encode_vote_request(request), option).await?;
-        let answer = wire::decode_vote_answer(body).map_err(odd)?;
+        let body = self.call(Call::Vote, wire::encode_vote_request(request), option).await?;
+        let mut answer = wire::decode_vote_answer(body).map_err(odd)?;
         terms::check(&answer.vote, request.vote.leader_id().term).map_err(|leap| {
             tracing::error!(from = %self.to, %leap, "the answer to a candidate is not believed");
             beyond(leap)
         })?;
+        answer.vote_granted &= !has_lost_its_log(&self.member, &answer);
         Ok(answer)
     }
 
@@ -247,15 +256,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         rpc: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, Failed> {
-        self.ask_for_vote(Call::Vote, &rpc, option).await
-    }
-
-    async fn pre_vote(
-        &mut self,
-        rpc: VoteRequest<TypeConfig>,
-        option: RPCOption,
-    ) -> Result<VoteResponse<TypeConfig>, Failed> {
-        self.ask_for_vote(Call::PreVote, &rpc, option).await
+        self.ask_for_vote(&rpc, option).await
     }
 
     async fn transfer_leader(

@@ -67,17 +67,15 @@ impl RaftHandle {
         }
     }
 
-    /// Keeps a quarantined member from leading, for as long as the node runs.
+    /// Has a quarantined leader transfer leadership, for as long as the node runs.
     pub(super) async fn tend_quarantine(self) {
         loop {
             self.integrity.wait(true).await;
-            self.raft.runtime_config().elect(false);
             while self.integrity.is_quarantined() {
                 // Nothing to do for who does not lead.
                 self.hand_over().await;
                 drop(tokio::time::timeout(self.election_timeout, self.integrity.wait(false)).await);
             }
-            self.raft.runtime_config().elect(true);
         }
     }
 }

@@ -12,6 +12,7 @@ use tokio::sync::watch;
 use super::far_behind::FarBehind;
 use super::handle::Raft;
 use super::leadership::Leadership;
+use super::submit::another_leads;
 use super::types::{LogId, MemberId};
 use super::wire::{self, ReadId};
 use crate::integrity::Integrity;
@@ -54,11 +55,16 @@ impl ReadIndex {
         if leader == self.own { confirm(&self.raft).await } else { self.ask_leader(leader).await }
     }
 
-    async fn ask_leader(&self, leader: MemberId) -> Result<LogId, Miss> {
+    pub(super) async fn ask_leader(&self, leader: MemberId) -> Result<LogId, Miss> {
         let number = self.next.fetch_add(1, Ordering::Relaxed);
         let id = ReadId { start: self.start, number };
         let body = wire::encode_read(id);
-        let answer = self.transport.call(leader, Call::ReadIndex, body, self.timeout).await;
+        let mut leadership = self.leadership.clone();
+        let answer = tokio::select! {
+            biased;
+            answer = self.transport.call(leader, Call::ReadIndex, body, self.timeout) => answer,
+            () = another_leads(&mut leadership, leader) => return Err(Miss::Again),
+        };
         let body = answer.map_err(|_| Miss::Again)?;
         match wire::decode_read_answer(body) {
             Ok((answered, Some(at))) if answered == id => Ok(at),

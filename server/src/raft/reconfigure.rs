@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{ChangeMembershipError, ClientWriteError, RaftError};
 use openraft::{ChangeMembers, RaftMetrics};
@@ -122,6 +122,9 @@ impl Reconfigurer {
                 Ok(step) => step,
                 Err(error) => return Answer::Refused(error),
             };
+            if matches!(&step, Step::Set(id, member) if !self.fits_in_log(*id, member)) {
+                return Answer::Refused(ChangeError::Unhealthy);
+            }
             if step == Step::RemoveVoter(self.own) && self.hand_over().await {
                 return Answer::Again;
             }
@@ -133,13 +136,31 @@ impl Reconfigurer {
         }
     }
 
+    /// A membership is one log entry, and Raft stops if the WAL rejects an entry as too large.
+    fn fits_in_log(&self, id: MemberId, member: &Member) -> bool {
+        let mut encoded = BytesMut::new();
+        codec::put_member(&mut encoded, member);
+        for row in members(&self.raft).iter().filter(|row| row.id != id) {
+            codec::put_member(&mut encoded, &row.member);
+        }
+        let (bytes, limit) = (encoded.len() as u64, self.log.wal.segment_bytes() / 4);
+        if bytes > limit {
+            tracing::warn!(
+                bytes,
+                limit,
+                "membership change rejected: the member list is too large"
+            );
+        }
+        bytes <= limit
+    }
+
     /// A leader that is to be removed leads no more when it goes: no election is waited for.
     async fn hand_over(&self) -> bool {
         let (transport, silence_max) = (&*self.transport, self.rules.silence_max);
         let successor = transfer::successor(&self.raft, transport, self.own, silence_max).await;
         let Some(to) = successor else { return false };
         let raft = (&self.raft, &self.log);
-        transfer::to(raft, &self.leadership, self.own, to, silence_max).await
+        transfer::to(raft, transport, &self.leadership, self.own, to, silence_max).await.is_some()
     }
 
     async fn step(&self, step: Step) -> Answer {
@@ -157,7 +178,7 @@ impl Reconfigurer {
     }
 
     /// Writes what the members agree on into the log, and waits until this one has applied it.
-    async fn agree(&self, agreement: Agreement) -> Answer {
+    pub(super) async fn agree(&self, agreement: Agreement) -> Answer {
         tracing::info!(?agreement, "the members agree");
         let (done, result) = oneshot::channel();
         let on_complete = Responder::new(move |result: ClientWriteResult| {

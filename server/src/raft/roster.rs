@@ -4,11 +4,14 @@ use std::collections::BTreeSet;
 use std::io;
 
 use keelson_store::{Store, View};
+use keelson_wal::Wal;
+use openraft::EntryPayload;
 use parking_lot::RwLock;
 use tokio::sync::watch;
 
 use super::change::Row;
-use super::codec::{AppliedMembership, decode_applied_membership};
+use super::codec::{self, AppliedMembership, CodecError, decode_applied_membership};
+use super::log_store::READ_CHUNK_BYTES;
 use super::state_machine::applied_membership;
 use super::types::{Member, MemberId, StoredMembership};
 use super::version::{Agreed, Agreement};
@@ -19,12 +22,18 @@ pub(crate) struct Roster {
     own: MemberId,
     applied: RwLock<AppliedMembership>,
     expelled: watch::Sender<bool>,
+    diverged: watch::Sender<Option<String>>,
 }
 
 impl Roster {
     pub(crate) fn new(own: MemberId, applied: AppliedMembership) -> Self {
         let expelled = applied.removed.contains(&own);
-        Self { own, applied: RwLock::new(applied), expelled: watch::Sender::new(expelled) }
+        Self {
+            own,
+            applied: RwLock::new(applied),
+            expelled: watch::Sender::new(expelled),
+            diverged: watch::Sender::default(),
+        }
     }
 
     /// Takes the membership of an entry; returns what the store is to keep. Whoever was a member
@@ -76,6 +85,18 @@ impl Roster {
         self.applied.read().removed.clone()
     }
 
+    /// The leader's log contradicts entries that this member has applied. The member must stop.
+    pub(super) fn diverge(&self, reason: String) {
+        self.diverged.send_replace(Some(reason));
+    }
+
+    /// Returns the reason once that has happened.
+    pub(super) async fn diverged(&self) -> String {
+        let mut diverged = self.diverged.subscribe();
+        let reason = diverged.wait_for(Option::is_some).await;
+        reason.ok().and_then(|reason| reason.clone()).unwrap_or_default()
+    }
+
     /// Another member says that this one has been removed.
     pub(crate) fn expel(&self) {
         self.expelled.send_replace(true);
@@ -98,10 +119,57 @@ impl Roster {
 /// # Errors
 /// The store cannot be read.
 pub fn owner_of(store: &Store, peer_urls: &[String]) -> io::Result<Option<MemberId>> {
-    let applied = applied_membership(store)?;
-    let mut members = applied.stored.nodes();
+    Ok(owner_in(&applied_membership(store)?.stored, peer_urls))
+}
+
+fn owner_in(members: &StoredMembership, peer_urls: &[String]) -> Option<MemberId> {
     let has_one = |urls: &[String]| urls.iter().any(|url| peer_urls.contains(url));
-    Ok(members.find(|(_, member)| has_one(&member.peer_urls)).map(|(id, _)| *id))
+    members.nodes().find(|(_, member)| has_one(&member.peer_urls)).map(|(id, _)| *id)
+}
+
+/// The member other than `own` that has one of these peer URLs at the end of the log. A membership from
+/// before `own` was added does not count: the URLs may belong to the member that it replaced.
+pub(crate) fn other_owner(
+    wal: &Wal,
+    store: &Store,
+    own: MemberId,
+    peer_urls: &[String],
+) -> io::Result<Option<MemberId>> {
+    let latest = replayed::<AnyError>(wal, store, &applied_membership(store)?);
+    let members = latest.map_err(io::Error::other)?.stored;
+    Ok(owner_in(&members, peer_urls).filter(|id| *id != own && members.get_node(&own).is_some()))
+}
+
+pub(super) type AnyError = Box<dyn std::error::Error + Send + Sync>;
+
+/// Members and versions at the end of the log. After a crash the store, whose record is `applied`, is
+/// behind the log, so start-up checks must use this.
+pub(super) fn replayed<E: From<keelson_wal::Error> + From<CodecError>>(
+    wal: &Wal,
+    store: &Store,
+    applied: &AppliedMembership,
+) -> Result<AppliedMembership, E> {
+    let mut latest = applied.clone();
+    let mut next = store.applied().map_or(0, |at| at.index.0 + 1);
+    loop {
+        let entries = wal.entries(next..u64::MAX, READ_CHUNK_BYTES)?;
+        let Some(last) = entries.last() else { return Ok(latest) };
+        next = last.id.index.0 + 1;
+        for entry in entries {
+            match codec::decode_payload(&entry.payload)? {
+                EntryPayload::Blank => {}
+                EntryPayload::Membership(members) => {
+                    let at = codec::log_id(entry.id.term.0, entry.id.index.0);
+                    latest.stored = StoredMembership::new(Some(at), members);
+                }
+                EntryPayload::Normal(batch) => {
+                    latest
+                        .agreed
+                        .take(codec::decode_agreement(&batch)?.unwrap_or(Agreement::Nothing));
+                }
+            }
+        }
+    }
 }
 
 /// Who the members are, and were, as of one moment of a store.

@@ -15,7 +15,9 @@ use tokio::sync::watch;
 use super::auth_desk::AuthDesk;
 use super::change::ChangeError;
 use super::codec::AppliedMembership;
+use super::election::{ElectionState, ElectionTimer, RPC_TIMEOUT};
 use super::far_behind::FarBehind;
+use super::feature_level::check_level;
 use super::flights::Flights;
 use super::force_new::{ForceError, force};
 use super::handle::{Raft, RaftHandle};
@@ -27,7 +29,7 @@ use super::log_store::LogStore;
 use super::network::{Pace, Peers};
 use super::read_index::ReadIndex;
 use super::reconfigure::{ChangeRules, Reconfigurer};
-use super::roster::Roster;
+use super::roster::{AnyError, Roster, replayed};
 use super::snapshot::{Incoming, Outgoing, Stores};
 use super::state_machine::{StateMachine, applied_membership};
 use super::submit::Routes;
@@ -96,6 +98,8 @@ pub struct RaftOptions {
     pub slow_apply: Duration,
     /// Whether this member's data can be relied on.
     pub integrity: Arc<Integrity>,
+    /// The wall clock at start-up, as time since 1970.
+    pub(crate) unix_time: Duration,
     /// Answers other members about it.
     pub(crate) desk: Arc<Desk>,
 }
@@ -163,19 +167,23 @@ impl RaftHandle {
     ) -> Result<(Self, Arc<dyn PeerHandler>), StartError> {
         let applied = applied_membership(&store).map_err(|error| fatal_text(&error))?;
         check_log_reaches_store(options.id, &applied, &wal, &store)?;
-        check_version(options.version, &applied)?;
+        let latest = replayed::<AnyError>(&wal, &store, &applied);
+        let latest = latest.map_err(|error| StartError::Fatal(error.to_string()))?;
+        check_version(options.version, &latest)?;
         if options.force_new_cluster {
-            force(options.id, &wal, &store, &applied).await?;
+            force(options.id, &wal, &store, &applied, (options.version, options.unix_time)).await?;
         }
         let config = config(&options).validate().map_err(StartError::Config)?;
         let roster = Arc::new(Roster::new(options.id, applied));
         let flights = Arc::new(Flights::new(options.id, options.start));
         let heard = Arc::<Heard>::default();
-        let transport: Arc<dyn PeerTransport> = Arc::new(Watched::new(
+        let watched = Watched::new(
             Arc::clone(&options.transport),
             Arc::clone(&roster),
             Arc::clone(&heard),
-        ));
+            options.election_timeout,
+        );
+        let transport: Arc<dyn PeerTransport> = Arc::new(watched.clone());
         let log = LogStore::new(wal.clone(), Arc::clone(&options.write_here));
         let feed = Feed::new();
         let (flying, members) = (Arc::clone(&flights), Arc::clone(&roster));
@@ -216,7 +224,7 @@ impl RaftHandle {
             flights,
             transport,
             feed,
-            heard,
+            heard: Arc::clone(&heard),
             far_behind: Arc::default(),
             leadership: watch::Sender::default(),
         };
@@ -229,7 +237,11 @@ impl RaftHandle {
             outgoing,
             stores: Arc::clone(&options.stores),
         };
+        tokio::spawn(handle.clone().warn_without_leader(watched));
+        tokio::spawn(handle.clone().probe_peers(Arc::clone(&heard), options.heartbeat_interval));
+        let timer = ElectionTimer::new(handle.clone(), heard, options.pre_vote, options.start);
         handle.begin(options).await?;
+        tokio::spawn(timer.run());
         tokio::spawn(house.run());
         Ok((handle, inbound))
     }
@@ -263,9 +275,8 @@ impl RaftHandle {
                 Err(error) => return Err(StartError::Fatal(error.to_string())),
             }
         }
-        let members = self.members();
-        let voters: Vec<_> = members.iter().filter(|row| row.voting).map(|row| row.id).collect();
-        if voters == [self.id] {
+        let state = ElectionState::read(&self.raft, self.id).await;
+        if state.is_some_and(|state| state.membership.voter_ids().eq([self.id])) {
             // A lone voter need not wait for a leader to be silent.
             self.raft.trigger().elect(false).await.map_err(fatal)?;
         }
@@ -311,6 +322,7 @@ impl Parts {
         };
         let watching = LeadershipWatch {
             raft: self.raft.clone(),
+            log: self.log.clone(),
             own: options.id,
             heard: Arc::clone(&self.heard),
             silence_max: options.election_timeout,
@@ -325,6 +337,7 @@ impl Parts {
             own: options.id,
             roster: self.roster,
             heard: self.heard,
+            election_timeout: options.election_timeout,
             leadership,
             reconfigurer,
             incoming: Arc::new(Incoming::new(
@@ -363,7 +376,7 @@ impl Parts {
             transport: Arc::clone(&self.transport),
             start: options.start,
             next: AtomicU64::new(0),
-            timeout: options.election_timeout,
+            timeout: RPC_TIMEOUT * options.election_timeout,
             integrity: Arc::clone(&options.integrity),
             far_behind: Arc::clone(&self.far_behind),
         }
@@ -414,6 +427,8 @@ pub(crate) fn log_suffices(id: MemberId, wal: &Wal, store: &Store) -> std::io::R
 
 /// A server that is older than its cluster may not know what the cluster does.
 fn check_version(own: Version, membership: &AppliedMembership) -> Result<(), StartError> {
+    let level = check_level(membership.agreed.required_level());
+    level.map_err(|error| StartError::Fatal(error.to_string()))?;
     match membership.agreed.version {
         Some(cluster) if !own.may_join(&membership.agreed) => {
             Err(StartError::TooOld { own, cluster })
@@ -430,28 +445,25 @@ fn fatal_text(error: &std::io::Error) -> StartError {
     StartError::Fatal(error.to_string())
 }
 
-/// openraft waits for its lease, which is the longer bound, and then for a time drawn between the
-/// two. With these a leader that is gone is replaced after 0.9 to 1.2 election timeouts, and a vote.
-///
-/// Its heartbeat interval is also how long a heartbeat may go without an answer, and a leader that has
-/// no answers takes neither writes nor reads. So it is as long as an election allows, and
-/// [`RaftHandle::beat`] has heartbeats sent as often as was asked for.
+/// openraft's timers are off: [`ElectionTimer`] starts elections and [`RaftHandle::beat`] sends
+/// heartbeats. Its timing settings remain as timeouts: `heartbeat_interval` for a heartbeat,
+/// `election_timeout_min` for a vote, and `election_timeout_max` for a read index.
 fn config(options: &RaftOptions) -> Config {
     let millis = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
     let election = millis(options.election_timeout);
-    let election_timeout_min = election * 3 / 10;
+    let election_timeout_min = election * u64::from(RPC_TIMEOUT);
     Config {
         cluster_name: "keelson".to_owned(),
-        heartbeat_interval: millis(options.heartbeat_interval)
-            .max(election_timeout_min.saturating_sub(1)),
+        heartbeat_interval: 2 * election,
         election_timeout_min,
-        election_timeout_max: election * 6 / 10,
+        election_timeout_max: election_timeout_min + 1,
+        enable_elect: false,
+        enable_heartbeat: false,
         state_machine_channel_size: Some(APPLIES_MAX),
         // What gates the purge is asked for by `Housekeeping`, not counted in entries.
         snapshot_policy: SnapshotPolicy::Never,
         // The log is purged by `Housekeeping`, which counts bytes as well.
         max_in_snapshot_log_to_keep: u64::MAX,
-        enable_pre_vote: Some(options.pre_vote),
         // A member may come back with an older copy of its data, or from a disk that had lied about a
         // sync. What it lacks is sent again at once, while the leader still knows what it had promised.
         allow_log_reversion: Some(true),

@@ -26,6 +26,7 @@ use tokio::time::Instant;
 
 use super::auth_desk::AuthDesk;
 use super::codec::{self, AppliedMembership};
+use super::feature_level::check_level;
 use super::flights::{Applied, Flights, Landing};
 use super::lease_desk::LeaseDesk;
 use super::proposer::ProposeError;
@@ -236,7 +237,7 @@ impl StateMachine {
         let taking = tokio::task::spawn_blocking(move || {
             let taken = rebuild.advance(upto).and_then(|()| {
                 let candidate = rebuild.finish()?;
-                applier.replace(candidate.adopt()?).map_err(io::Error::other)
+                applier.replace(candidate.adopt_as_repair()?).map_err(io::Error::other)
             });
             (applier, taken)
         });
@@ -251,7 +252,9 @@ impl StateMachine {
     fn replaced(&mut self) -> io::Result<()> {
         self.passed = None;
         self.auth.replaced();
-        self.roster.install(applied_membership(&self.store)?);
+        let applied = applied_membership(&self.store)?;
+        check_level(applied.agreed.required_level()).map_err(io::Error::other)?;
+        self.roster.install(applied);
         self.described = None;
         self.integrity.healed();
         self.feed.moved();
@@ -404,6 +407,7 @@ pub(super) fn translate(
         EntryPayload::Normal(proposed) => {
             if let Some(agreement) = codec::decode_agreement(&proposed)? {
                 let applied = roster.agree(agreement);
+                check_level(applied.agreed.required_level()).map_err(io::Error::other)?;
                 store::Payload::Membership(codec::encode_applied_membership(&applied))
             } else {
                 let proposed = codec::decode_proposal(&proposed)?;
@@ -493,13 +497,14 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     ) -> io::Result<()> {
         let candidate = snapshot.0.ok_or_else(|| io::Error::other("a snapshot without a store"))?;
         let metrics = Arc::clone(&self.timing.metrics);
+        let repairs = self.integrity.is_quarantined();
         let _applying = InProgress::begin(&metrics);
         let mut applier = self.applier.take().expect("one thing is done after the other");
         // The store counts before anything is read from it: a crash comes back to it, or to the
         // former one with the log that belongs to it, which is purged only after this.
         let installing = tokio::task::spawn_blocking(move || {
             let began = Instant::now();
-            let engine = candidate.adopt()?;
+            let engine = if repairs { candidate.adopt_as_repair() } else { candidate.adopt() }?;
             let seconds = began.elapsed().as_secs_f64();
             metrics.network.snapshots.fsync_seconds.observe(seconds);
             applier.replace(engine).map_err(io::Error::other)?;

@@ -2,16 +2,20 @@
 
 use std::time::Duration;
 
-use openraft::Instant as _;
 use openraft::async_runtime::WatchReceiver;
+use openraft::{Instant as _, RaftMetrics};
 use tokio::sync::watch;
 
+use super::election::RPC_TIMEOUT;
 use super::handle::Raft;
 use super::leadership::Leadership;
 use super::log_store::LogStore;
-use super::types::MemberId;
+use super::types::{MemberId, TypeConfig};
 use crate::integrity::is_sound;
 use crate::peer::PeerTransport;
+
+/// How often the transferee is probed during a transfer.
+const PROBE_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The voter that has most of the log and can take over, if this member leads and there is one. Each is
 /// asked first, for `silence_max` at the longest: while the lead is on its way nobody can write, and a
@@ -50,29 +54,57 @@ fn candidates(raft: &Raft, own: MemberId, silence_max: Duration) -> Vec<MemberId
     rows.into_iter().rev().map(|(_, id)| id).collect()
 }
 
-/// Asks Raft to hand over once all that is in the log is committed, and waits until another leads; each
-/// for no longer than `timeout`. False if none does in time.
+/// Waits until `member` has stored every entry that the leader's log holds now. False if it is down,
+/// quarantined or too far behind: a transfer to it would only stop writes until the next election.
+pub(super) async fn is_ready_to_lead(
+    (raft, log): (&Raft, &LogStore),
+    transport: &dyn PeerTransport,
+    member: MemberId,
+    timeout: Duration,
+) -> bool {
+    let last = log.last();
+    let caught_up = |metrics: &RaftMetrics<TypeConfig>| {
+        metrics.replication.as_ref().and_then(|all| all.get(&member)).is_some_and(|at| *at >= last)
+    };
+    is_sound(transport, member, timeout).await
+        && raft.wait(Some(RPC_TIMEOUT * timeout)).metrics(caught_up, "transferee").await.is_ok()
+}
+
+/// Asks Raft to transfer leadership once the whole log is committed, and waits for the election.
+/// Returns the new leader, which is not `to` if another member won. `timeout` is the election timeout.
 pub(crate) async fn to(
     (raft, log): (&Raft, &LogStore),
+    transport: &dyn PeerTransport,
     leadership: &watch::Receiver<Leadership>,
     own: MemberId,
     to: MemberId,
     timeout: Duration,
-) -> bool {
+) -> Option<MemberId> {
     tracing::info!(from = %own, %to, "handing leadership over");
-    // Where that takes longer, something may be lost, as with every other election.
-    let _held_back = tokio::time::timeout(timeout, log.hold_back(raft)).await.ok();
-    if raft.trigger().transfer_leader(to).await.is_err() {
-        return false;
+    let transfer = async {
+        let timeout = RPC_TIMEOUT * timeout;
+        // Where that takes longer, something may be lost, as with every other election.
+        let _held_back = tokio::time::timeout(timeout, log.hold_back(raft)).await.ok();
+        raft.trigger().transfer_leader(to).await.ok()?;
+        let mut leadership = leadership.clone();
+        let other = |now: &Leadership| now.leader.is_some_and(|leader| leader != own);
+        let elected = tokio::time::timeout(timeout, leadership.wait_for(other)).await;
+        elected.ok()?.ok()?.leader
+    };
+    // When a whole cluster is stopped, the transferee exits meanwhile.
+    let transferee_is_gone = async {
+        while is_sound(transport, to, RPC_TIMEOUT * timeout).await {
+            tokio::time::sleep(PROBE_INTERVAL).await;
+        }
+    };
+    let leader = tokio::select! {
+        biased;
+        leader = transfer => leader,
+        () = transferee_is_gone => None,
+    };
+    match leader {
+        Some(to) => tracing::info!(from = %own, %to, "leadership was handed over"),
+        None => tracing::warn!(from = %own, %to, "leadership could not be handed over in time"),
     }
-    let mut leadership = leadership.clone();
-    let other = |now: &Leadership| now.leader.is_some_and(|leader| leader != own);
-    let handed_over =
-        matches!(tokio::time::timeout(timeout, leadership.wait_for(other)).await, Ok(Ok(_)));
-    if handed_over {
-        tracing::info!(from = %own, %to, "leadership was handed over");
-    } else {
-        tracing::warn!(from = %own, %to, "leadership could not be handed over in time");
-    }
-    handed_over
+    leader
 }

@@ -25,7 +25,7 @@ pub struct Version {
     pub major: u16,
     /// Minor.
     pub minor: u16,
-    /// Patch; 0 for a cluster.
+    /// Patch. Between members it is the feature level, see [`FEATURE_LEVEL`](super::FEATURE_LEVEL).
     pub patch: u16,
 }
 
@@ -72,8 +72,9 @@ impl Version {
     /// it must not be older than the cluster, but for one that is being downgraded to just it.
     pub(crate) fn may_join(self, agreed: &Agreed) -> bool {
         let own = self.of_cluster();
-        let fits = |cluster: Version| (LOWEST..=own).contains(&cluster);
-        agreed.version.is_none_or(fits) || agreed.downgrade == Some(own)
+        let fits = |cluster: Version| (LOWEST..=own).contains(&cluster.of_cluster());
+        let has_level = agreed.version.is_none_or(|cluster| cluster.patch <= self.patch);
+        has_level && (agreed.version.is_none_or(fits) || agreed.downgrade == Some(own))
     }
 
     /// Whether a server of this version may ask to join a cluster of another.
@@ -112,7 +113,11 @@ pub(crate) enum Agreement {
 impl Agreed {
     pub(crate) fn take(&mut self, agreement: Agreement) {
         match agreement {
-            Agreement::Version(version) => self.version = Some(version),
+            Agreement::Version(version) => {
+                // The required feature level never falls.
+                let patch = version.patch.max(self.version.map_or(0, |before| before.patch));
+                self.version = Some(Version { patch, ..version });
+            }
             Agreement::Downgrade(target) => self.downgrade = target,
             Agreement::Nothing => {}
         }
@@ -123,7 +128,7 @@ impl Agreed {
     pub(super) fn due(&self, servers: &[Option<Version>], waited: bool) -> Option<Agreement> {
         let told: Option<Vec<Version>> = servers.iter().copied().collect();
         let lowest = told.and_then(|all| all.into_iter().min()).map(Version::of_cluster);
-        match (self.version, lowest) {
+        match (self.version.map(Version::of_cluster), lowest) {
             (None, Some(lowest)) => Some(Agreement::Version(lowest)),
             (None, None) => waited.then_some(Agreement::Version(LOWEST)),
             (Some(_), None) => None,
@@ -138,7 +143,7 @@ impl Agreed {
 
     /// Whether a downgrade to `target` may begin: one minor version down, one at a time.
     pub(crate) fn check_downgrade(&self, target: Version) -> Result<(), ChangeError> {
-        let version = self.version.ok_or(ChangeError::NoClusterVersion)?;
+        let version = self.version.ok_or(ChangeError::NoClusterVersion)?.of_cluster();
         let below = version.minor.checked_sub(1).map(|minor| Version { minor, ..version });
         if below != Some(target.of_cluster()) {
             return Err(ChangeError::BadDowngradeTarget);
@@ -218,6 +223,9 @@ mod tests {
             ("3.7.1", agreed("", ""), true),
             ("3.7.1", agreed("3.7.0", ""), true),
             ("3.7.1", agreed("3.6.0", ""), true),
+            ("3.7.2", agreed("3.7.2", ""), true),
+            ("3.7.1", agreed("3.7.2", ""), false),
+            ("3.8.2", agreed("3.7.3", ""), false),
             ("3.7.1", agreed("3.0.0", ""), true),
             ("3.7.1", agreed("2.3.0", ""), false),
             ("3.7.1", agreed("3.8.0", ""), false),

@@ -1,8 +1,8 @@
-//! A transport that listens to what it is told: refusals are logged once, and a member that hears
+//! A transport that listens to what it is told: refusals and lost peers are logged once, and a member that hears
 //! that it was removed stops asking. It adds to each heartbeat whether the leader is without a
 //! quorum, which Raft does not know.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,6 +10,7 @@ use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
+use tokio::time::Instant;
 
 use super::leadership::Heard;
 use super::roster::Roster;
@@ -25,6 +26,15 @@ pub(crate) struct Watched {
     heard: Arc<Heard>,
     /// Who has refused, and why, since it last took a message.
     refusing: Arc<Mutex<BTreeSet<(MemberId, Refusal)>>>,
+    outages: Arc<Mutex<BTreeMap<MemberId, Outage>>>,
+    election_timeout: Duration,
+}
+
+/// An unbroken series of failed calls to one peer.
+#[derive(Debug)]
+struct Outage {
+    since: Instant,
+    logged: bool,
 }
 
 impl Watched {
@@ -32,8 +42,36 @@ impl Watched {
         transport: Arc<dyn PeerTransport>,
         roster: Arc<Roster>,
         heard: Arc<Heard>,
+        election_timeout: Duration,
     ) -> Self {
-        Self { transport, roster, heard, refusing: Arc::default() }
+        let (refusing, outages) = Default::default();
+        Self { transport, roster, heard, refusing, outages, election_timeout }
+    }
+
+    /// The members that did not answer their last call.
+    pub(super) fn unreachable(&self) -> Vec<MemberId> {
+        self.outages.lock().keys().copied().filter(|id| !self.roster.was_removed(*id)).collect()
+    }
+
+    fn track_reachability(&self, peer: MemberId, call: Call, error: Option<&PeerError>) {
+        let may_wait_for_apply = matches!(call, Call::Propose | Call::Reconfigure | Call::Lease);
+        let failure = match error {
+            Some(PeerError::NoAnswer { .. }) if may_wait_for_apply => return,
+            Some(PeerError::NoAnswer { why, .. } | PeerError::NotSent { why, .. }) => Some(why),
+            Some(PeerError::Refused { .. }) | None => None,
+        };
+        self.heard.note_call(peer, failure.is_none(), self.election_timeout);
+        let mut outages = self.outages.lock();
+        if let Some(error) = failure {
+            let outage =
+                outages.entry(peer).or_insert(Outage { since: Instant::now(), logged: false });
+            if !outage.logged && outage.since.elapsed() >= self.election_timeout {
+                outage.logged = true;
+                tracing::warn!(%peer, error, "peer is unreachable");
+            }
+        } else if let Some(Outage { since, logged: true }) = outages.remove(&peer) {
+            tracing::info!(%peer, after = ?since.elapsed(), "peer is reachable again");
+        }
     }
 
     fn see(&self, to: MemberId, error: Option<&PeerError>) {
@@ -87,6 +125,7 @@ impl PeerTransport for Watched {
         Box::pin(async move {
             let answer = answer.await;
             this.see(to, answer.as_ref().err());
+            this.track_reachability(to, call, answer.as_ref().err());
             answer
         })
     }

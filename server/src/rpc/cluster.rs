@@ -16,6 +16,9 @@ use crate::node::{Identity, added_member_id};
 use crate::observe::metrics::Metrics;
 use crate::raft::{Change, MemberId, RaftHandle, ReadBarrier, Row};
 
+/// Limit on the total length of one member's peer URLs.
+const PEER_URL_BYTES_MAX: usize = 16 << 10;
+
 /// The Cluster service of one runtime.
 #[derive(Clone, Debug)]
 pub(super) struct ClusterService {
@@ -64,7 +67,8 @@ fn peer_urls(given: &[String]) -> Result<Vec<String>, Status> {
     let read = |text: &String| Url::parse(text).map(|url| url.to_string()).map_err(|_| bad());
     let mut urls = given.iter().map(read).collect::<Result<Vec<_>, _>>()?;
     urls.sort_unstable();
-    if urls.is_empty() { Err(bad()) } else { Ok(urls) }
+    let too_long = urls.iter().map(String::len).sum::<usize>() > PEER_URL_BYTES_MAX;
+    if urls.is_empty() || too_long { Err(bad()) } else { Ok(urls) }
 }
 
 #[tonic::async_trait]

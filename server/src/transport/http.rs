@@ -39,17 +39,8 @@ pub(crate) struct HttpOptions {
     pub(crate) keepalive_interval: Option<Duration>,
     /// How long it may take to answer.
     pub(crate) keepalive_timeout: Duration,
-    /// What becomes of open requests when the node stops.
-    pub(crate) at_stop: AtStop,
-}
-
-/// What becomes of open requests when the node stops.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum AtStop {
-    /// They are answered, as far as there is time.
-    Finish,
-    /// They end with their connection.
-    Drop,
+    /// How long a stopping node waits for connections to close.
+    pub(crate) drain_timeout: Duration,
 }
 
 /// The socket of a connection that has been upgraded.
@@ -116,6 +107,10 @@ impl Http {
         Self { server: Some(Arc::clone(server)), ..self }
     }
 
+    pub(super) fn drain_timeout(&self) -> Duration {
+        self.options.drain_timeout
+    }
+
     /// Whether somebody waits for an answer, or did a moment ago, as far as that is known.
     pub(super) fn is_answering(&self, moment: Duration) -> bool {
         self.server.as_ref().is_some_and(|server| server.is_answering(moment))
@@ -169,10 +164,7 @@ impl Http {
             ended = &mut corked => return ended,
             _ = stop.wait_for(|stop| *stop) => {}
         }
-        match options.at_stop {
-            AtStop::Drop => return Ok(()),
-            AtStop::Finish => corked.connection().graceful_shutdown(),
-        }
+        corked.connection().graceful_shutdown();
         corked.await
     }
 
@@ -192,10 +184,7 @@ impl Http {
             ended = &mut corked => return ended,
             _ = stop.wait_for(|stop| *stop) => {}
         }
-        match self.options.at_stop {
-            AtStop::Drop => return Ok(()),
-            AtStop::Finish => corked.connection().graceful_shutdown(),
-        }
+        corked.connection().graceful_shutdown();
         corked.await
     }
 

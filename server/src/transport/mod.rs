@@ -25,7 +25,7 @@ pub use serve::{ServeOptions, Server, run_plain};
 pub use untaken::Untaken;
 
 // The peer listener is made of the same parts.
-pub(crate) use http::{AtStop, Http, HttpOptions};
+pub(crate) use http::{Http, HttpOptions};
 pub(crate) use http::{Uncorked, uncorked};
 pub(crate) use names::{addresses_of, host_at};
 pub(crate) use serve::serve;

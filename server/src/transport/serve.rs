@@ -16,7 +16,7 @@ use tokio::time::Instant;
 
 use super::accept::{Accepted, Connections};
 use super::cork::Traffic;
-use super::http::{Answers, AtStop, HELLO_TIMEOUT, Http, HttpOptions};
+use super::http::{Answers, HELLO_TIMEOUT, Http, HttpOptions};
 use super::listen::Speaks;
 use super::origin::Origin;
 use super::sniff::begins_tls;
@@ -181,7 +181,7 @@ fn http_options(options: ServeOptions) -> HttpOptions {
         streams_max: options.max_concurrent_streams,
         keepalive_interval: options.keepalive_interval,
         keepalive_timeout: options.keepalive_timeout,
-        at_stop: AtStop::Finish,
+        drain_timeout: DRAIN_TIMEOUT,
     }
 }
 
@@ -216,7 +216,7 @@ pub(crate) async fn serve<S: Answers + 'static>(
     }
     let mut drained = pin!(async { while open.join_next().await.is_some() {} });
     let end = Instant::now() + ANSWER_TIMEOUT;
-    while tokio::time::timeout(DRAIN_TIMEOUT, drained.as_mut()).await.is_err() {
+    while tokio::time::timeout(http.drain_timeout(), drained.as_mut()).await.is_err() {
         if !http.is_answering(DRAIN_TIMEOUT) || Instant::now() >= end {
             tracing::info!("connections were still busy when the node stopped");
             break;

@@ -111,8 +111,9 @@ async fn keelson_serves_what_etcd_backed_up() {
         succeeded(&timed("keelson restore, raised", || Tool::Keelson.restore(&file, &bumped, &[])));
         bumped.launch();
         let client = bumped.client().await;
-        let raised = seen.revision + 1_000_000_000;
-        assert_eq!(revision(&client).await, raised);
+        let raised = revision(&client).await;
+        assert!(raised > seen.revision + 1_000_000_000, "{raised}");
+        compacted_at(&client, raised - 1).await;
         assert_eq!(everything_at(&client, 0).await, seen.at[0].1, "keys keep their revisions");
         assert_eq!(look(&client).await.leases, seen.leases);
         compacted_at(&client, seen.revision).await;

@@ -31,10 +31,12 @@ async fn one_file_makes_a_cluster() {
     }
     let client = cluster.servers[1].client().await;
     assert_eq!(everything_at(&client, 0).await, seen.at[0].1);
+    let raised = revision(&client).await;
+    assert!(raised > seen.revision + 1_000_000_000, "{raised}");
     for number in 0..50 {
         client.kv().put(put(format!("after/{number}"), "x")).await.unwrap();
     }
-    assert_eq!(revision(&client).await, seen.revision + 1_000_000_050);
+    assert_eq!(revision(&client).await, raised + 50);
     cluster.servers[2].launch();
     cluster.check_same_data().await;
     assert!(!cluster.servers[2].log().contains("a snapshot has taken the place of the store"));
@@ -48,7 +50,7 @@ async fn one_file_makes_a_cluster() {
     succeeded(&Tool::Keelson.restore(&again, &alone, &["--bump-revision=0"]));
     alone.launch();
     let client = alone.client().await;
-    assert_eq!(revision(&client).await, seen.revision + 1_000_000_050);
+    assert_eq!(revision(&client).await, raised + 50);
     let rows = everything_at(&client, 0).await;
     assert_eq!(rows.len(), seen.at[0].1.len() + 50);
     alone.kill();

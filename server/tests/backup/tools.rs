@@ -14,7 +14,7 @@ use keelson_api::etcdserverpb::{
 use keelson_api::mvccpb::{Event, KeyValue};
 
 use crate::common::requests::{all, compact, delete, delete_range, op, put, txn};
-use crate::common::{Rng, START_BOUND, Server, etcd_program, etcdctl, within};
+use crate::common::{Kind, Rng, START_BOUND, Server, etcd_program, etcdctl, within};
 
 /// Clients that write at the same time.
 const WRITERS: u64 = 16;
@@ -213,7 +213,7 @@ impl Tool {
         let mut command = match self {
             Self::Etcdutl => Command::new(etcd_program("etcdutl")),
             Self::Keelson => {
-                let mut command = Command::new(env!("CARGO_BIN_EXE_keelson"));
+                let mut command = Command::new(Kind::Keelson.program());
                 command.arg("utl");
                 command
             }

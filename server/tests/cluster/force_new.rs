@@ -63,7 +63,7 @@ async fn one_of_three_goes_on_with_all_that_was_acknowledged() {
     let ops = load.join().await;
     // Nothing follows in whose company the word could come that this was committed.
     let last = Request::Put(put("last", "acknowledged"));
-    send(&cluster.servers[1].client().await, &last).await.unwrap();
+    let last = send(&cluster.servers[1].client().await, &last).await.unwrap().header().revision;
     cluster.servers[1].kill();
     cluster.servers[0].kill();
 
@@ -73,13 +73,13 @@ async fn one_of_three_goes_on_with_all_that_was_acknowledged() {
     assert_eq!(only_member(&left).await, own);
     let client = left.client().await;
     let mut checker = Checker::new();
-    let mut history = History::read(&client, 1, checker.state()).await;
+    let mut history = History::read_through(&client, 1, checker.state(), Some(last)).await;
     let (last, _) = history.revisions.pop().unwrap();
     assert_eq!(last.puts.get(&b"last"[..]).unwrap(), "acknowledged");
     checker.check(&ops, history);
     assert!(checker.revision() > 50, "{} revisions show little", checker.revision());
     let reply = send(&client, &Request::Put(put("after", "v"))).await.unwrap();
-    assert_eq!(reply.header().revision, checker.revision() + 2, "it goes on from its own");
+    assert!(reply.header().revision > checker.revision() + 1_000_000_000, "the revision jumps");
 
     // With the flag once more, and without it.
     left.kill();

@@ -97,7 +97,7 @@ fn table(server: &Server) -> PathBuf {
 }
 
 /// Changes one byte of a table, somewhere in its data.
-fn flip(table: &Path) {
+pub(super) fn flip(table: &Path) {
     let mut bytes = fs::read(table).unwrap();
     let at = bytes.len() / 3;
     bytes[at] ^= 0x10;
@@ -276,6 +276,8 @@ async fn a_flip_is_found_and_healed(leads: bool) {
     cluster.check_same_data().await;
     check_all_there(server).await;
     assert_ne!(table.parent().unwrap(), store_dir(server), "it has another store");
+    let kept = server.data_dir.join("member/replaced/CURRENT");
+    poll(START_BOUND, || kept.exists().then_some(())).expect("the replaced store is kept");
     assert_eq!(metric(server, "keelson_integrity_quarantined"), 0.0);
     assert_eq!(metric(server, "keelson_integrity_heals_total"), 1.0);
     assert_eq!(http_request(&server.endpoint(), "GET", "/readyz").status, 200);
@@ -342,6 +344,8 @@ async fn damage_done_to_a_stopped_member_is_healed_by_its_start() {
     wait_for(server, HEALED, HEALED_WITHIN);
     assert!(!marker.exists());
     assert_ne!(store_dir(server), before);
+    poll(START_BOUND, || (!before.exists()).then_some(())).expect("the old store is moved");
+    assert!(server.data_dir.join("member/replaced/CURRENT").exists());
     cluster.check_same_data().await;
     check_all_there(&cluster.servers[victim]).await;
     assert!(cluster.servers[victim].log().contains("ready to serve"));

@@ -14,6 +14,7 @@ use super::common::{
 };
 use super::history::History;
 use super::integrity::metric;
+use super::link::Link;
 use super::load::Load;
 use super::{busy, calm};
 
@@ -45,6 +46,13 @@ async fn leadership_moves_when_it_is_told_to() {
     assert_eq!(move_to(leader, ids[leader]).await, Ok(()), "it leads already");
     assert_eq!(move_to(leader, ids[follower]).await, Ok(()));
     assert_eq!(cluster.leader().await, follower);
+    for turn in follower..follower + 12 {
+        let (from, to) = (turn % 3, (turn + 1) % 3);
+        assert_eq!(move_to(from, ids[to]).await, Ok(()));
+        for member in [to, from] {
+            assert_eq!(status(&cluster.servers[member]).await.leader, ids[to], "turn {turn}");
+        }
+    }
     let client = cluster.servers[leader].client().await;
     insist(&client, &Request::Put(put("k", "v"))).await.unwrap();
 }
@@ -59,6 +67,73 @@ async fn a_rolling_restart_fails_no_request() {
 async fn a_rolling_restart_of_five_fails_no_request() {
     let _busy = busy().await;
     roll(5).await;
+}
+
+/// One follower hears of the new leader late, and is still forwarding writes when the old one exits.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_that_stops_loses_no_forwarded_write() {
+    let _busy = busy().await;
+    let mut cluster = Cluster::prepare(5, &[STEADY]);
+    let mut links = Vec::new();
+    for server in &mut cluster.servers {
+        let link = Link::to(server.peer_port).await;
+        server.flags.push(format!("--listen-peer-urls={}", server.peer_url()));
+        server.peer_port = link.port;
+        links.push(link);
+    }
+    cluster.introduce();
+    cluster.launch();
+    for round in 0..3 {
+        let leader = cluster.leader().await;
+        let late = (leader + 1) % 5;
+        let client = cluster.servers[late].client().await;
+        links[leader].delay(Duration::from_millis(20));
+        links[late].delay(Duration::from_millis(400));
+        let before = send(&client, &Request::Put(put("k", "v"))).await.unwrap().header().revision;
+        let mut writes = Vec::new();
+        let mut pace = tokio::time::interval(Duration::from_millis(10));
+        while cluster.servers[leader].alive() {
+            if writes.len() == 20 {
+                cluster.servers[leader].signal(Signal::TERM);
+            }
+            assert!(writes.len() < 5000, "the leader does not exit");
+            let mut kv = client.kv();
+            writes.push(tokio::spawn(async move { kv.put(put("k", "v")).await }));
+            pace.tick().await;
+        }
+        links.iter().for_each(|link| link.delay(Duration::ZERO));
+        let expected = before + i64::try_from(writes.len()).unwrap();
+        for write in writes {
+            write.await.unwrap().unwrap_or_else(|error| panic!("round {round}: {error}"));
+        }
+        let read = send(&client, &Request::Range(get("k"))).await.unwrap();
+        assert_eq!(read.header().revision, expected, "each write is applied once");
+        assert!(cluster.servers[leader].wait_end(START_BOUND).unwrap().success());
+        cluster.servers[leader].launch();
+    }
+}
+
+#[tokio::test]
+async fn elections_and_outages_are_logged() {
+    let _calm = calm().await;
+    let mut cluster = Cluster::prepare(3, &[]);
+    cluster.servers[0].spawn();
+    for line in ["peer is unreachable", "not serving clients yet", "no leader: writes"] {
+        cluster.servers[0].wait_log(line);
+    }
+    cluster.servers[1].launch();
+    for line in ["peer is reachable again", "Raft term changed", "leader established"] {
+        cluster.servers[0].wait_log(line);
+    }
+    cluster.servers[2].launch();
+    let old = cluster.leader().await;
+    cluster.servers[old].kill();
+    let new = cluster.leader_among(&[(old + 1) % 3, (old + 2) % 3]).await;
+    let voter = 3 - old - new;
+    cluster.servers[new].wait_log("starting a leader election");
+    cluster.servers[voter].wait_log("voted in a leader election");
+    cluster.servers[new].kill();
+    cluster.servers[voter].wait_log("leader lost");
 }
 
 /// Restarts whoever leads, again and again, then every member in turn, under load.
@@ -139,13 +214,16 @@ async fn a_leader_that_was_stopped_reads_nothing_stale() {
             .collect();
         tokio::time::sleep(Duration::from_millis(50)).await;
         cluster.servers[old].signal(Signal::CONT);
+        let mut answered = 0;
         for read in reads {
             let read = within(START_BOUND, "a read", read).await.unwrap();
             // It may fail, but not tell what was.
             if let Ok(Reply::Range(found)) = read {
                 assert_eq!(found.kvs[0].value, value.as_bytes(), "a stale read");
+                answered += 1;
             }
         }
+        assert!(answered > 0, "round {round}: every read failed, so none was checked");
         cluster.leader().await;
     }
     cluster.check_same_data().await;

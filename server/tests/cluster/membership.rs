@@ -304,3 +304,32 @@ async fn a_member_moves_to_another_address() {
     insist(&client, &Request::Put(put("k", "v"))).await.unwrap();
     cluster.check_same_data().await;
 }
+
+#[tokio::test]
+async fn a_member_list_too_large_for_the_wal_is_rejected() {
+    let _calm = calm().await;
+    let flags = [
+        "--keelson-wal-segment-bytes=1048576",
+        "--max-request-bytes=500000",
+        "--max-learners=99",
+        "--strict-reconfig-check=false",
+    ];
+    let server = Server::start_with(Kind::Keelson, &flags);
+    let client = server.client().await;
+    // Socket files in the server's own directory, which do not exist.
+    let add = async |member: usize, urls: usize| {
+        let peer_ur_ls =
+            (0..urls).map(|n| format!("unix://absent-{member:040}-{n:040}:0")).collect();
+        client
+            .cluster()
+            .member_add(MemberAddRequest { peer_ur_ls, is_learner: true })
+            .await
+            .map(drop)
+    };
+    assert_eq!(text(add(0, 200).await).1, "etcdserver: given member URLs are invalid");
+    for member in 0..16 {
+        add(member, 160).await.unwrap();
+    }
+    assert_eq!(text(add(16, 160).await).1, "etcdserver: unhealthy cluster");
+    send(&client, &Request::Put(put("k", "v"))).await.unwrap();
+}

@@ -3,7 +3,7 @@
 //! The tests see a server from outside only: flags, ports, files, exit codes, log lines. The server
 //! under test is keelson; `KEELSON_TEST_SUBJECT=etcd` puts a real etcd in its place, which shows
 //! whether a test asks for what etcd does. Tests that compare need etcd and etcdctl in the folder
-//! `KEELSON_ETCD_DIR`, which `.ci/setup` provides.
+//! `KEELSON_ETCD_DIR`, which `.ci/setup` provides. `KEELSON_TEST_BINARY` names another build of keelson.
 
 #![allow(
     dead_code,
@@ -17,6 +17,7 @@
 mod bystander;
 mod cluster;
 mod etcdctl;
+mod files;
 mod http1;
 mod outcome;
 mod ports;
@@ -29,6 +30,7 @@ mod wait;
 pub use bystander::Bystander;
 pub use cluster::{Cluster, STEADY, status};
 pub use etcdctl::{CtlOutput, etcdctl, etcdctl_in, etcdctl_on, output, patient};
+pub use files::{copy, remove};
 pub use http1::{HttpResponse, http_request, http_send};
 pub use outcome::{Outcome, Reply, Request, canonical, insist, send};
 pub use ports::free_port;

@@ -41,7 +41,8 @@ impl Kind {
 
     pub fn program(self) -> PathBuf {
         match self {
-            Self::Keelson => PathBuf::from(env!("CARGO_BIN_EXE_keelson")),
+            Self::Keelson => std::env::var_os("KEELSON_TEST_BINARY")
+                .map_or_else(|| env!("CARGO_BIN_EXE_keelson").into(), PathBuf::from),
             Self::Etcd => etcd_program("etcd"),
         }
     }
@@ -67,6 +68,8 @@ pub struct Refused {
 #[derive(Debug)]
 pub struct Server {
     pub kind: Kind,
+    /// The binary of the next start.
+    pub program: PathBuf,
     folder: TempDir,
     pub data_dir: PathBuf,
     pub client_port: u16,
@@ -93,6 +96,7 @@ impl Server {
         let folder = tempfile::tempdir().unwrap();
         Self {
             kind,
+            program: kind.program(),
             data_dir: folder.path().join("data"),
             folder,
             client_port: free_port(),
@@ -184,16 +188,16 @@ impl Server {
             .stdout(log.try_clone().unwrap())
             .stderr(log)
             .spawn()
-            .unwrap_or_else(|e| panic!("starting {}: {e}", self.kind.program().display()));
+            .unwrap_or_else(|e| panic!("starting {}: {e}", self.program.display()));
         self.child = Some(child);
     }
 
     /// The program, by way of a shell where it is to be limited.
     fn command(&self) -> Command {
-        let Some(files_max) = self.files_max else { return Command::new(self.kind.program()) };
+        let Some(files_max) = self.files_max else { return Command::new(&self.program) };
         let mut shell = Command::new("/bin/sh");
         let script = format!("ulimit -n {files_max} && exec \"$0\" \"$@\"");
-        shell.arg("-c").arg(script).arg(self.kind.program());
+        shell.arg("-c").arg(script).arg(&self.program);
         shell
     }
 

@@ -32,9 +32,19 @@ pub(crate) struct History {
 impl History {
     /// Reads all revisions after `from`, at which the state was `state`.
     pub(crate) async fn read(client: &Client, from: i64, state: &State) -> Self {
+        Self::read_through(client, from, state, None).await
+    }
+
+    /// The same where no key has changed after revision `last`, as after a revision jump.
+    pub(crate) async fn read_through(
+        client: &Client,
+        from: i64,
+        state: &State,
+        last: Option<i64>,
+    ) -> Self {
         let newest = insist(client, &Request::Range(all())).await;
         let Ok(Reply::Range(newest)) = newest else { panic!("{newest:?}") };
-        let last = newest.header.unwrap().revision;
+        let last = last.unwrap_or(newest.header.unwrap().revision);
         assert!(last >= from, "the revision went back from {from} to {last}");
         let states = states(client, from + 1, last).await;
         let mut before = state;

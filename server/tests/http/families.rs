@@ -126,9 +126,11 @@ keelson_client_connections gauge runtime
 keelson_compaction_debt_revisions gauge -
 keelson_disk_free_bytes gauge -
 keelson_far_behind gauge -
+keelson_feature_level gauge kind
 keelson_integrity_comparisons_total counter of
 keelson_integrity_findings_total counter kind
 keelson_integrity_heals_total counter -
+keelson_integrity_inconclusive_comparisons_total counter -
 keelson_integrity_last_pass_timestamp_seconds gauge -
 keelson_integrity_passes_total counter -
 keelson_integrity_quarantined gauge -

@@ -43,6 +43,10 @@ pub struct Metrics {
     pub rpc: RpcMetrics,
     /// Log lines that were left out; Keelson's own. Set by a hook or where lines are dropped.
     pub log_lines_dropped: IntCounter,
+    /// Comparisons with a peer that gave no result.
+    pub(crate) uncompared: IntCounter,
+    /// Feature levels, by kind.
+    pub(crate) feature_level: prometheus::IntGaugeVec,
     process: ProcessMetrics,
     _idle: IdleMetrics,
     registry: Registry,
@@ -72,6 +76,15 @@ impl Metrics {
             rpc: RpcMetrics::new(&families, extensive),
             log_lines_dropped: families
                 .counter("keelson_log_lines_dropped_total", "log lines that found no room"),
+            uncompared: families.counter(
+                "keelson_integrity_inconclusive_comparisons_total",
+                "digest or hash comparisons with a peer that gave no result",
+            ),
+            feature_level: families.gauges(
+                "keelson_feature_level",
+                "feature level supported by this binary, available on all members, or required by the data",
+                &["kind"],
+            ),
             process: ProcessMetrics::new(&families),
             _idle: IdleMetrics::new(&families),
             registry,

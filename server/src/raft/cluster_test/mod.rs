@@ -1,5 +1,7 @@
 //! Three members in one process, and what becomes of messages, disks and leaders.
 
+mod elections;
+mod feature_levels;
 mod healing;
 mod joining;
 mod leases;

@@ -22,6 +22,12 @@ pub(super) struct Net {
     pub(super) handlers: Mutex<BTreeMap<MemberId, Arc<dyn PeerHandler>>>,
     /// Members that nothing reaches and that reach nobody.
     pub(super) cut: Mutex<BTreeSet<MemberId>>,
+    /// Pairs of caller and callee that cannot connect. The opposite direction is a separate pair.
+    pub(super) blocked: Mutex<BTreeSet<(MemberId, MemberId)>>,
+    /// Members whose calls, in and out, take this much longer.
+    pub(super) round_trips: Mutex<BTreeMap<MemberId, Duration>>,
+    /// `--election-timeout` of the members, if it is not the rig's.
+    pub(super) election_timeout: Option<Duration>,
     /// Members that no entries reach, though calls do.
     pub(super) withheld: Mutex<BTreeSet<MemberId>>,
     /// How long the answer to a heartbeat is under way.
@@ -53,7 +59,12 @@ impl Net {
 
     fn joins(&self, from: MemberId, to: MemberId) -> bool {
         let cut = self.cut.lock();
-        !cut.contains(&from) && !cut.contains(&to)
+        !cut.contains(&from) && !cut.contains(&to) && !self.blocked.lock().contains(&(from, to))
+    }
+
+    fn round_trip(&self, from: MemberId, to: MemberId) -> Duration {
+        let round_trips = self.round_trips.lock();
+        round_trips.get(&from).max(round_trips.get(&to)).copied().unwrap_or_default()
     }
 
     fn delivers(&self, to: MemberId) -> bool {
@@ -104,7 +115,7 @@ impl PeerTransport for Link {
             let way =
                 if call == Call::Heartbeat { *net.heartbeats_take.lock() } else { Duration::ZERO };
             let answering = async move {
-                tokio::time::sleep(way).await;
+                tokio::time::sleep(way + net.round_trip(from, to)).await;
                 answering.await
             };
             match tokio::time::timeout(timeout, answering).await {

@@ -91,7 +91,7 @@ impl Three {
             nodes.push(node(&net, id, &ids, minor).await);
         }
         // None need wait for a leader to be silent.
-        nodes[0].raft.raft.trigger().elect(true).await.unwrap();
+        nodes[0].raft.raft.trigger().elect(false).await.unwrap();
         for node in &nodes {
             let recovered = tokio::time::timeout(BOUND, node.raft.recovered()).await;
             recovered.expect("there is a leader").unwrap();
@@ -175,6 +175,7 @@ pub(super) async fn node_telling(
     let lessor = lessor(Arc::clone(&clock));
     let to_spare = Arc::new(AtomicU64::new(u64::MAX));
     let spared = Arc::clone(&to_spare);
+    let election_timeout = net.election_timeout.unwrap_or(ELECTION);
     let options = RaftOptions {
         cluster: CLUSTER,
         id,
@@ -187,15 +188,16 @@ pub(super) async fn node_telling(
         write_here: Arc::default(),
         version: Version::new(3, minor, 1),
         force_new_cluster: false,
+        unix_time: Duration::ZERO,
         changes: ChangeRules {
             strict: true,
             learners_max: 1,
             timeout: REQUEST,
-            silence_max: ELECTION,
+            silence_max: election_timeout,
         },
         pre_vote: true,
         heartbeat_interval: HEARTBEAT,
-        election_timeout: ELECTION,
+        election_timeout,
         request_timeout: REQUEST,
         keep: LogKeep { entries: 100, bytes: 0 },
         room: Arc::new(move || {

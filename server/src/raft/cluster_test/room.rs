@@ -175,7 +175,14 @@ async fn batches_are_held_back_while_the_lead_is_handed_over() {
     let leader = three.leader(&three.ids()).await;
     let (raft, log) = (&leader.raft.raft, &leader.raft.log);
     let (leadership, to) = (&leader.raft.leadership, three.others(leader.id)[0].id);
-    let mut moving = pin!(transfer::to((raft, log), leadership, leader.id, to, ELECTION));
+    let mut moving = pin!(transfer::to(
+        (raft, log),
+        &*leader.raft.routes.transport,
+        leadership,
+        leader.id,
+        to,
+        ELECTION
+    ));
     while moving.as_mut().now_or_never().is_none() {
         assert!(log.gate.try_read().is_err(), "the next ones would be in this log alone");
         tokio::task::yield_now().await;

@@ -16,6 +16,8 @@ use super::rig::BOUND;
 pub(super) struct Stall {
     stalled: Mutex<bool>,
     ended: Condvar,
+    /// Time that each operation takes.
+    pub(super) delay: Mutex<Duration>,
     since: Mutex<Option<Instant>>,
 }
 
@@ -28,6 +30,8 @@ impl Stall {
     /// Not for ever: the runtime of a test that has failed waits for all of its threads.
     pub(super) fn wait(&self) {
         *self.since.lock() = Some(Instant::now());
+        let delay = *self.delay.lock();
+        std::thread::sleep(delay);
         let mut stalled = self.stalled.lock();
         self.ended.wait_while_for(&mut stalled, |stalled| *stalled, BOUND);
         *stalled = false;

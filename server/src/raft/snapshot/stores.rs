@@ -6,6 +6,7 @@
 //!                   store-current  which of them counts; missing: the first
 //!                   incoming/      a snapshot that is being received, kept over restarts
 //!                   healing/       another member's store, to take the place of a damaged one
+//!                   replaced/      the store that the last repair replaced
 //!                   outgoing-<n>/  a checkpoint that is being sent
 //!                   outgoing-backup/  what a backup puts aside while it is sorted
 //! ```
@@ -17,6 +18,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use keelson_store::engine::{self, Engine};
 use keelson_wal::disk::Disk;
@@ -26,8 +28,15 @@ const POINTER: &str = "store-current";
 const FIRST: &str = "store";
 const INCOMING: &str = "incoming";
 const HEALING: &str = "healing";
+const REPLACED: &str = "replaced";
 const OUTGOING: &str = "outgoing-";
 const FORMAT: &str = "keelson-store 1";
+
+/// A file that marks a store as replaced by a repair. It was modified when that happened.
+const KEEP_MARKER: &str = "keep-after-repair";
+
+/// How long such a store is kept.
+const REPLACED_AGE_MAX: Duration = Duration::from_secs(7 * 24 * 3600);
 
 /// A pointer this long is something else.
 const POINTER_BYTES_MAX: usize = 256;
@@ -49,7 +58,7 @@ pub enum StoresError {
     },
     /// The pointer is not one.
     #[error(
-        "{0} is damaged: it does not name a store; restore the data directory from a backup, or \
+        "{0} is damaged or missing: it does not name a store; restore the data directory from a backup, or \
          remove this member from the cluster and add it again with an empty directory"
     )]
     Damaged(PathBuf),
@@ -92,7 +101,11 @@ impl Stores {
     pub fn read(disk: Arc<dyn Disk>, member: &Path, open: OpenEngine) -> Result<Self, StoresError> {
         let number = read_pointer(&*disk, &member.join(POINTER))?.unwrap_or(0);
         let failed = |source| StoresError::Io { path: member.to_owned(), source };
-        remove_leftovers(member, number).map_err(failed)?;
+        if !member.join(name(number)).exists() && has_later_store(member, number).map_err(failed)? {
+            // The pointer is lost or stale. What looks like a leftover is the only copy of the data.
+            return Err(StoresError::Damaged(member.join(POINTER)));
+        }
+        remove_leftovers(&*disk, member, number).map_err(failed)?;
         Ok(Self {
             disk,
             member: member.to_owned(),
@@ -227,6 +240,17 @@ impl Stores {
         for Retired { dir, engine } in gone {
             // Closed first, so that nothing is written into a folder that is gone.
             drop(engine);
+            discard(&*self.disk, &dir);
+        }
+    }
+
+    /// Deletes the store that a repair replaced, if it is old or the disk space is needed.
+    pub(crate) fn expire_replaced(&self, disk_is_short: bool) {
+        let dir = self.member.join(REPLACED);
+        let marked = fs::metadata(dir.join(KEEP_MARKER)).or_else(|_| fs::metadata(&dir));
+        let Ok(since) = marked.and_then(|file| file.modified()) else { return };
+        if disk_is_short || since.elapsed().is_ok_and(|age| age > REPLACED_AGE_MAX) {
+            tracing::warn!(dir = %dir.display(), disk_is_short, "deleting the replaced store");
             remove(&dir);
         }
     }
@@ -234,6 +258,21 @@ impl Stores {
     /// Whether [`tidy`](Self::tidy) may have something to do.
     pub(crate) fn is_untidy(&self) -> bool {
         !self.retired.lock().is_empty()
+    }
+}
+
+/// Deletes a former store, or moves it aside if a repair replaced it: the majority may have been wrong.
+fn discard(disk: &dyn Disk, dir: &Path) {
+    if !dir.join(KEEP_MARKER).exists() {
+        return remove(dir);
+    }
+    let kept = dir.with_file_name(REPLACED);
+    remove(&kept);
+    match disk.rename(dir, &kept) {
+        Ok(()) => tracing::warn!(dir = %kept.display(), "the replaced store is kept for 7 days"),
+        Err(error) => {
+            tracing::warn!(%error, dir = %dir.display(), "cannot move the replaced store")
+        }
     }
 }
 
@@ -287,6 +326,21 @@ impl Candidate {
         self.stores.switch(self.number, self.engine())?;
         Ok(self.engine.take().expect("adopted once"))
     }
+
+    /// Like [`adopt`](Self::adopt), and the current store is kept aside.
+    pub(crate) fn adopt_as_repair(self) -> io::Result<Arc<dyn Engine>> {
+        let (stores, dir) = (Arc::clone(&self.stores), self.stores.current_dir());
+        let marked = fs::write(dir.join(KEEP_MARKER), "").and_then(|()| stores.disk.sync_dir(&dir));
+        if let Err(error) = marked {
+            tracing::warn!(%error, dir = %dir.display(), "the replaced store cannot be kept");
+        }
+        let is_open = stores.opened().is_some();
+        let engine = self.adopt()?;
+        if !is_open {
+            discard(&*stores.disk, &dir);
+        }
+        Ok(engine)
+    }
 }
 
 impl Drop for Candidate {
@@ -313,7 +367,13 @@ fn name(number: u64) -> String {
     if number == 0 { FIRST.to_owned() } else { format!("{FIRST}-{number}") }
 }
 
-fn remove_leftovers(member: &Path, current: u64) -> io::Result<()> {
+fn has_later_store(member: &Path, than: u64) -> io::Result<bool> {
+    let number =
+        |entry: fs::DirEntry| entry.file_name().to_str()?.strip_prefix("store-")?.parse().ok();
+    Ok(fs::read_dir(member)?.flatten().filter_map(number).any(|number: u64| number > than))
+}
+
+fn remove_leftovers(disk: &dyn Disk, member: &Path, current: u64) -> io::Result<()> {
     for entry in fs::read_dir(member)? {
         let entry = entry?;
         let text = entry.file_name().to_string_lossy().into_owned();
@@ -322,7 +382,7 @@ fn remove_leftovers(member: &Path, current: u64) -> io::Result<()> {
         let is_old = number.is_some_and(|number| number != current && name(number) == text);
         if is_old || text.starts_with(OUTGOING) || text == HEALING {
             tracing::info!(dir = text, "removing a store that is no longer needed");
-            remove(&entry.path());
+            discard(disk, &entry.path());
         }
     }
     Ok(())
@@ -345,6 +405,11 @@ fn read_pointer(disk: &dyn Disk, path: &Path) -> Result<Option<u64>, StoresError
     let len = file.read_at(&mut bytes, 0).map_err(failed)?;
     bytes.truncate(len);
     let text = String::from_utf8_lossy(&bytes);
+    let version = text.strip_prefix("keelson-store ").and_then(|rest| rest.split(' ').next());
+    if let Some(version @ 2..) = version.and_then(|version| version.parse::<u32>().ok()) {
+        let text = format!("format version {version} is unknown: run a newer Keelson release");
+        return Err(failed(io::Error::new(io::ErrorKind::Unsupported, text)));
+    }
     let number = text.strip_prefix(FORMAT).and_then(|rest| rest.split_whitespace().next());
     let number = number.and_then(|number| number.parse().ok());
     match number {
@@ -372,6 +437,48 @@ mod tests {
     use keelson_wal::disk::RealDisk;
 
     use super::*;
+
+    fn stores_in(dir: &Path) -> Result<Arc<Stores>, StoresError> {
+        let open = |_: &Path| Ok(Arc::new(engine::MemoryEngine::new()) as Arc<dyn Engine>);
+        Stores::read(Arc::new(RealDisk), dir, Box::new(open)).map(Arc::new)
+    }
+
+    #[test]
+    fn a_lost_or_newer_pointer_deletes_no_store() {
+        let home = tempfile::tempdir().unwrap();
+        fs::create_dir(home.path().join("store-3")).unwrap();
+        assert!(matches!(stores_in(home.path()), Err(StoresError::Damaged(_))));
+        fs::write(home.path().join(POINTER), "keelson-store 2 whatever\n").unwrap();
+        let Err(StoresError::Io { source, .. }) = stores_in(home.path()) else { panic!() };
+        assert_eq!(source.kind(), io::ErrorKind::Unsupported);
+        assert!(home.path().join("store-3").exists());
+    }
+
+    #[test]
+    fn a_repair_keeps_the_replaced_store_until_it_is_old_or_the_disk_is_short() {
+        for crashes in [false, true] {
+            let home = tempfile::tempdir().unwrap();
+            let stores = stores_in(home.path()).unwrap();
+            stores.open_current().unwrap();
+            fs::create_dir_all(stores.current_dir().join("data")).unwrap();
+            fs::create_dir(stores.incoming()).unwrap();
+            stores.candidate().unwrap().adopt_as_repair().unwrap();
+            if crashes {
+                stores_in(home.path()).unwrap();
+            } else {
+                stores.tidy();
+            }
+            let kept = home.path().join(REPLACED);
+            stores.expire_replaced(false);
+            assert!(kept.join("data").exists());
+            if !crashes {
+                let marker = fs::File::open(kept.join(KEEP_MARKER)).unwrap();
+                marker.set_modified(std::time::UNIX_EPOCH).unwrap();
+            }
+            stores.expire_replaced(crashes);
+            assert!(!kept.exists());
+        }
+    }
 
     /// Each is as large as a store, and the next one is on its way.
     #[test]
