@@ -4,11 +4,11 @@ use std::{fmt, io};
 
 use parking_lot::Mutex;
 use tracing::Level;
-use tracing::subscriber::with_default;
 
 use super::super::*;
 use super::{SignMethod, TTL, encoded, settings, usual};
 use crate::config::{AuthToken, Config};
+use crate::observe::capture::with_default;
 
 #[derive(Clone, Default)]
 struct Lines(Arc<Mutex<Vec<u8>>>);

@@ -6,9 +6,9 @@ use std::os::unix::fs::MetadataExt;
 use std::time::UNIX_EPOCH;
 
 use serde_json::Value;
-use tracing::subscriber::with_default;
 
 use super::*;
+use crate::observe::capture::with_default;
 
 /// Far longer than any wait in these tests takes; they wait for a condition, not for this.
 const LONG: Duration = Duration::from_secs(60);
