@@ -15,6 +15,7 @@ mod certificates;
 mod chance;
 mod every_rpc;
 mod harm;
+mod keep_alive;
 mod members;
 mod queues;
 mod secrets;

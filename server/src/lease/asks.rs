@@ -151,15 +151,22 @@ impl Lessor {
         }
     }
 
+    fn queue(&self, renew: bool) -> &Asks {
+        if renew { &self.renewals } else { &self.queries }
+    }
+
     async fn ask_leader(
         &self,
         leases: &[LeaseId],
         renew: bool,
     ) -> Vec<Result<Option<TimeLeft>, AskError>> {
+        if renew {
+            self.extend(leases.iter().copied());
+        }
         let deadline = Instant::now() + self.options.timeout;
         let (mut asks, mut answers) = (Vec::new(), Vec::new());
         for id in leases {
-            let Ok(room) = Arc::clone(&self.asks.room).try_acquire_owned() else {
+            let Ok(room) = Arc::clone(&self.queue(renew).room).try_acquire_owned() else {
                 answers.push(None);
                 continue;
             };
@@ -168,7 +175,7 @@ impl Lessor {
             asks.push(Ask { question, deadline, reply, _room: room });
             answers.push(Some(answer));
         }
-        self.asks.put(asks.into_iter());
+        self.queue(renew).put(asks.into_iter());
         let mut told = Vec::new();
         for answer in answers {
             told.push(match answer {
@@ -180,11 +187,11 @@ impl Lessor {
     }
 
     /// Has questions answered for as long as the runtime lives.
-    pub(super) async fn serve_asks(self: Arc<Self>, raft: RaftHandle) {
+    pub(super) async fn serve_asks(self: Arc<Self>, raft: RaftHandle, renew: bool) {
         let forwards = Arc::new(Semaphore::new(FORWARDS_MAX));
         let leadership = raft.leadership();
         loop {
-            let asks = self.asks.next().await;
+            let asks = self.queue(renew).next().await;
             let leader = leadership.borrow().leader;
             match leader {
                 None => self.again(asks),
@@ -230,14 +237,14 @@ impl Lessor {
     }
 
     /// Asks once more, after a pause.
-    fn again(self: &Arc<Self>, asks: Vec<Ask>) {
-        if asks.is_empty() {
-            return;
-        }
+    fn again(self: &Arc<Self>, mut asks: Vec<Ask>) {
+        // Each retry extends the lease, which must stop when the client is gone.
+        asks.retain(|ask| !ask.reply.is_closed());
+        let Some(renew) = asks.first().map(|ask| ask.question.renew) else { return };
         let this = Arc::clone(self);
         tokio::spawn(async move {
             tokio::time::sleep(RETRY_PAUSE).await;
-            this.asks.put(asks.into_iter());
+            this.queue(renew).put(asks.into_iter());
         });
     }
 }

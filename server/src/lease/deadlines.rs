@@ -139,6 +139,16 @@ impl Deadlines {
         self.leases.remove(&id);
     }
 
+    /// Keeps an unexpired lease for at least its TTL from `now`, whatever its checkpoint says.
+    pub(super) fn extend(&mut self, id: LeaseId, now: Millis) {
+        if let Some(entry) = self.leases.get_mut(&id)
+            && entry.deadline > now
+            && matches!(entry.state, State::Alive(_))
+        {
+            entry.deadline = entry.deadline.max(now + entry.ttl);
+        }
+    }
+
     /// Gives a lease its whole TTL again, from now on.
     pub(super) fn renew(&mut self, id: LeaseId, now: Millis) -> Look {
         let Some(entry) = self.leases.get_mut(&id) else { return Look::Gone };

@@ -1,5 +1,6 @@
 //! The lessor: what the rest of the server asks about leases.
 
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -16,6 +17,10 @@ use super::table::Table;
 use super::wire::{self, Question};
 use crate::observe::metrics::Metrics;
 use crate::raft::{LeaseDesk, Proposer, RaftHandle};
+
+/// The longest that a renewal waits for apply. The wait lets it see a revocation that a follower
+/// has applied and acknowledged just ahead of the leader.
+const APPLY_WAIT_MAX: Duration = Duration::from_millis(250);
 
 /// Tells the time since the machine's boot, suspension included. Never goes back.
 pub type Clock = Arc<dyn Fn() -> Duration + Send + Sync>;
@@ -42,7 +47,12 @@ impl std::fmt::Debug for LessorOptions {
 pub struct Lessor {
     pub(super) options: LessorOptions,
     pub(super) table: Mutex<Table>,
-    pub(super) asks: Asks,
+    pub(super) renewals: Asks,
+    /// TTL queries wait for apply, so they do not share a queue with renewals.
+    pub(super) queries: Asks,
+    /// The last read index that a renewal stopped waiting for. Renewals do not wait for apply again
+    /// until it has reached this index.
+    stalled_index: AtomicU64,
     pub(super) metrics: Arc<Metrics>,
     /// Set when Raft has started.
     works: OnceLock<Works>,
@@ -65,15 +75,24 @@ impl Lessor {
     /// A lessor that begins to work with [`start`](Self::start).
     #[must_use]
     pub fn new(options: LessorOptions, metrics: Arc<Metrics>) -> Arc<Self> {
-        let (table, asks) = (Mutex::default(), Asks::default());
-        Arc::new(Self { options, table, asks, metrics, works: OnceLock::new() })
+        Arc::new(Self {
+            options,
+            table: Mutex::default(),
+            renewals: Asks::default(),
+            queries: Asks::default(),
+            stalled_index: AtomicU64::new(0),
+            metrics,
+            works: OnceLock::new(),
+        })
     }
 
     /// Sets it to work on the current runtime, once.
     pub fn start(self: &Arc<Self>, raft: RaftHandle, proposer: Proposer) {
         let works = Works { raft: raft.clone(), proposer };
         assert!(self.works.set(works.clone()).is_ok(), "the lessor is started once");
-        tokio::spawn(Arc::clone(self).serve_asks(raft));
+        for renew in [true, false] {
+            tokio::spawn(Arc::clone(self).serve_asks(raft.clone(), renew));
+        }
         tokio::spawn(Arc::clone(self).tend(works));
     }
 
@@ -104,8 +123,41 @@ impl Lessor {
     /// renewed now has its TTL at the next leader, too.
     pub(super) async fn answers(self: &Arc<Self>, questions: &[Question]) -> Option<Vec<Answer>> {
         let works = self.works.get()?;
-        let term = works.raft.confirm_lead().await?;
-        self.answers_in(works, term, questions)
+        if !questions.iter().any(|question| question.renew) {
+            let term = works.raft.confirm_lead().await?;
+            return self.answers_in(works, term, questions);
+        }
+        self.extend(questions.iter().filter(|question| question.renew).map(|question| question.id));
+        let confirmation = works.raft.confirm_quorum().await?;
+        let mut is_applied = false;
+        if works.raft.status().applied_index >= self.stalled_index.load(Ordering::Relaxed) {
+            // A follower cancels its call after one election timeout.
+            let wait = APPLY_WAIT_MAX.min(self.options.election_timeout / 4);
+            match tokio::time::timeout(wait, confirmation.applied()).await {
+                Ok(true) => is_applied = true,
+                Ok(false) => return None,
+                Err(_) => self.stalled_index.store(confirmation.read_index(), Ordering::Relaxed),
+            }
+        }
+        let mut answers = self.answers_in(works, confirmation.term(), questions)?;
+        if !is_applied {
+            // An unknown lease may have a grant that is committed and not yet applied.
+            for (question, answer) in questions.iter().zip(&mut answers) {
+                if !question.renew || *answer == Answer::Gone {
+                    *answer = Answer::Again;
+                }
+            }
+        }
+        Some(answers)
+    }
+
+    /// Moves the deadlines of leases as soon as their renewals reach the leader, so that they do not
+    /// expire while the response waits. A later deadline promises nothing and needs no quorum.
+    pub(super) fn extend(&self, leases: impl Iterator<Item = LeaseId>) {
+        let now = self.now();
+        if let Table::Leading { deadlines, .. } = &mut *self.table.lock() {
+            leases.for_each(|id| deadlines.extend(id, now));
+        }
     }
 
     /// The same at once, where there is no other member; nothing elsewhere.

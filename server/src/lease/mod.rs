@@ -17,6 +17,8 @@
 //!   more: who asks waits for its end. A revocation names its leader's term and the grant it means,
 //!   and apply passes over any other (`Expiry` in the store). What a leader has proposed before it
 //!   lost its quorum for a while is applied before it answers again.
+//! * **Slow apply expires no lease.** A renewal moves the deadline when it reaches the leader, even
+//!   if its response has to wait.
 //! * **A checkpoint outlives no renewal.** It is taken back through the log before a renewal of its
 //!   lease is answered.
 //!

@@ -3,12 +3,16 @@
 //! There is no task between the two: the body of the response reads the requests as HTTP/2 wants
 //! the answers, all that have come at a time, and where this member is the only one the lessor
 //! answers them at once.
+//!
+//! Requests are read and renewed while earlier responses are pending. A renewal that waits for apply,
+//! such as that of an expired lease, must not let the stream's other leases expire.
 
 use std::task::{Context, Poll, ready};
 
 use bytes::{BufMut, Bytes, BytesMut};
-use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
+use futures_util::stream::FuturesOrdered;
+use futures_util::{FutureExt as _, StreamExt as _};
 use keelson_api::errors::Error as Etcd;
 use keelson_api::etcdserverpb::{LeaseKeepAliveRequest, LeaseKeepAliveResponse, ResponseHeader};
 use keelson_store::types::LeaseId;
@@ -25,6 +29,9 @@ use crate::lease::TimeLeft;
 
 /// Keep-alives of one stream that are answered together.
 const TOGETHER_MAX: usize = 256;
+
+/// A stream with this many pending keep-alives is not read until some have their responses.
+const PENDING_MAX: usize = 16 * TOGETHER_MAX;
 
 /// A stream that asked for a leader ends after so many election timeouts without one; etcd's.
 const LEADERLESS_ELECTIONS: u32 = 3;
@@ -51,7 +58,9 @@ pub struct KeepAliveBody {
     /// Ends when the client's demand for a leader is disappointed; none if it has none.
     leaderless: Option<BoxFuture<'static, ()>>,
     /// Those whose answers are on their way.
-    asked: Option<Asked>,
+    asked: FuturesOrdered<BoxFuture<'static, Asked>>,
+    /// The number of keep-alives in `asked`.
+    pending: usize,
     /// How the requests have ended.
     last: Option<Status>,
     ended: bool,
@@ -61,7 +70,7 @@ struct Asked {
     ids: Vec<LeaseId>,
     header: ResponseHeader,
     /// One for each lease, or up to the first that is not answered.
-    told: BoxFuture<'static, Vec<Told>>,
+    told: Vec<Told>,
 }
 
 impl std::fmt::Debug for KeepAliveBody {
@@ -82,7 +91,16 @@ impl KeepAliveBody {
             async move { raft.without_leader(LEADERLESS_ELECTIONS * election).await }.boxed()
         });
         let requests = Box::new(requests);
-        Self { service, requests, shown, leaderless, asked: None, last: None, ended: false }
+        Self {
+            service,
+            requests,
+            shown,
+            leaderless,
+            asked: FuturesOrdered::new(),
+            pending: 0,
+            last: None,
+            ended: false,
+        }
     }
 
     pub(super) fn is_ended(&self) -> bool {
@@ -105,38 +123,48 @@ impl KeepAliveBody {
     }
 
     fn poll_answers(&mut self, cx: &mut Context<'_>) -> Poll<Result<Bytes, Status>> {
-        if self.asked.is_none() {
-            let ids = ready!(self.poll_requests(cx))?;
+        while self.pending < PENDING_MAX {
+            let ids = match self.poll_requests(cx) {
+                Poll::Ready(Ok(ids)) => ids,
+                Poll::Ready(Err(status)) if self.asked.is_empty() => {
+                    return Poll::Ready(Err(status));
+                }
+                Poll::Ready(Err(_)) | Poll::Pending => break,
+            };
             // The header tells of the moment before, as etcd's does.
             let kv = &self.service.kv;
             let view = kv.store.view();
             let header = kv.header(view.revision());
             let asks_who = view.auth().enabled();
-            if !asks_who {
+            if !asks_who && self.asked.is_empty() {
                 let here = self.service.room.lessor.ask_here(&ids, true);
                 if here.iter().all(Option::is_some) {
                     return Poll::Ready(encoded(header, &ids, here.into_iter().map(Ok)));
                 }
             }
-            let (service, shown, asked) = (self.service.clone(), self.shown.clone(), ids.clone());
-            let told = async move {
+            let (service, shown) = (self.service.clone(), self.shown.clone());
+            self.pending += ids.len();
+            let asked = async move {
                 let (count, refusal) = match asks_who {
-                    true => service.permit_renewals(&shown, &asked).await,
-                    false => (asked.len(), None),
+                    true => service.permit_renewals(&shown, &ids).await,
+                    false => (ids.len(), None),
                 };
-                let told = service.room.lessor.ask(&asked[..count], true).await.into_iter();
+                let told = service.room.lessor.ask(&ids[..count], true).await.into_iter();
                 let told = told.map(|told| told.map_err(errors::not_asked));
-                told.chain(refusal.map(Err)).collect::<Vec<Told>>()
+                Asked { ids, header, told: told.chain(refusal.map(Err)).collect() }
             };
-            self.asked = Some(Asked { ids, header, told: told.boxed() });
+            self.asked.push_back(asked.boxed());
         }
-        let asked = self.asked.as_mut().expect("it has just been asked");
-        let told = ready!(asked.told.poll_unpin(cx));
-        let Asked { ids, header, .. } = self.asked.take().expect("it was there");
+        let Some(Asked { ids, header, told }) = ready!(self.asked.poll_next_unpin(cx)) else {
+            // The next request wakes the task.
+            return Poll::Pending;
+        };
+        self.pending -= ids.len();
         // What cannot be answered ends the stream, behind what can.
         let answered = told.iter().take_while(|told| told.is_ok()).count();
         if let Some(Err(status)) = told.get(answered) {
             self.last = Some(status.clone());
+            (self.asked, self.pending) = (FuturesOrdered::new(), 0);
             if answered == 0 {
                 return Poll::Ready(Err(status.clone()));
             }

@@ -4,14 +4,17 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use keelson_store::command::{Command, Expiry, LeaseGrant, LeaseRevoke, Put};
+use keelson_store::auth::AuthChange;
+use keelson_store::command::{AuthCommand, Command, Expiry, LeaseGrant, LeaseRevoke, Put};
 use keelson_store::response::Rejection;
 use keelson_store::types::{LeaseId, LogIndex, Term};
 use tokio::time::Instant;
 
 use super::net::Net;
-use super::rig::{BOUND, GRACE, HEARTBEAT, Node, REQUEST, Three, node};
+use super::rig::{BOUND, GRACE, HEARTBEAT, Node, REQUEST, Three, node, node_telling};
+use super::stall::Stall;
 use crate::lease::TimeLeft;
+use crate::raft::auth_desk::AuthDesk;
 use crate::raft::types::MemberId;
 
 const ID: LeaseId = LeaseId(7);
@@ -299,4 +302,135 @@ async fn very_many_leases_end_together() {
         assert_eq!(leader.has_key(id), id % 2 == 1, "{id}");
     }
     three.all_at(1 + LEASES + LEASES / 2).await;
+}
+
+/// Blocks a member's apply at the next deletion of a user.
+#[derive(Default)]
+struct ApplyHook(Stall);
+
+impl AuthDesk for ApplyHook {
+    fn applied(&self, _changes: &[AuthChange]) {
+        tokio::task::block_in_place(|| self.0.wait());
+    }
+
+    fn replaced(&self) {}
+}
+
+/// A cluster in which a test can block apply while Raft keeps running.
+struct SlowApply {
+    cluster: Three,
+    hooks: Vec<(MemberId, Arc<ApplyHook>)>,
+}
+
+impl SlowApply {
+    async fn start(members: u64) -> Self {
+        let ids: Vec<_> = (1..=members).map(MemberId).collect();
+        let (net, mut nodes, mut hooks) = (Arc::<Net>::default(), Vec::new(), Vec::new());
+        for id in &ids {
+            let hook = Arc::<ApplyHook>::default();
+            hooks.push((*id, Arc::clone(&hook)));
+            nodes.push(node_telling(&net, *id, &ids, 7, hook).await);
+        }
+        Self { cluster: Three { net, nodes }, hooks }
+    }
+
+    async fn block(&self, members: &[MemberId]) {
+        let leader = keeper(&self.cluster).await;
+        let add = AuthCommand::UserAdd { name: "u".into(), password: "".into(), no_password: true };
+        leader.run(Command::Auth(add.into())).await;
+        let hooks = || self.hooks.iter().filter(|(id, _)| members.contains(id));
+        hooks().for_each(|(_, hook)| hook.0.set(true));
+        let delete = Command::Auth(AuthCommand::UserDelete { name: "u".into() }.into());
+        let proposer = leader.proposer.clone();
+        tokio::spawn(async move { proposer.propose(delete, 30).await });
+        until("apply blocks", || hooks().all(|(_, hook)| !hook.0.pending().is_zero())).await;
+    }
+
+    fn resume(&self) {
+        self.hooks.iter().for_each(|(_, hook)| hook.0.set(false));
+    }
+}
+
+impl Drop for SlowApply {
+    fn drop(&mut self) {
+        self.resume();
+    }
+}
+
+/// Renews a lease whose response must not wait for apply.
+async fn renew_unblocked(node: &Node, id: LeaseId) -> Option<i64> {
+    tokio::time::timeout(REQUEST / 2, node.renew(id)).await.expect("the renewal waits for apply")
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn every_member_renews_while_apply_is_blocked() {
+    for members in [1, 3] {
+        let slow = SlowApply::start(members).await;
+        let leader = keeper(&slow.cluster).await;
+        leader.grant(ID.0, 9).await;
+        slow.block(&slow.cluster.ids()).await;
+        // A TTL query waits for apply. Renewals must not queue behind it.
+        let lessor = Arc::clone(&leader.lessor);
+        let query = tokio::spawn(async move { lessor.ask(&[LeaseId(99)], false).await });
+        for node in slow.cluster.nodes.iter().cycle().take(6) {
+            leader.pass(8);
+            assert_eq!(renew_unblocked(node, ID).await, Some(9));
+        }
+        slow.resume();
+        assert_eq!(query.await.unwrap(), [Ok(None)]);
+        assert_eq!(leader.left(ID).await.map(TimeLeft::seconds), Some(9));
+        leader.pass(9);
+        until("the lease expires without renewals", || !leader.has_key(ID.0)).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_checkpointed_lease_survives_while_apply_is_blocked() {
+    for members in [1, 3] {
+        let slow = SlowApply::start(members).await;
+        let leader = keeper(&slow.cluster).await;
+        leader.grant(ID.0, 100).await;
+        leader.pass(60);
+        let checkpoint = || leader.store.view().lease(ID).unwrap().unwrap().remaining;
+        until("a checkpoint", || checkpoint() == 40).await;
+        slow.block(&slow.cluster.ids()).await;
+        let last_index = leader.raft.status().last_index;
+        let member = slow.cluster.others(leader.id).pop().unwrap_or(leader);
+        let (ttl, ()) = tokio::join!(member.renew(ID), async {
+            until("the checkpoint's reset", || leader.raft.status().last_index > last_index).await;
+            leader.pass(45);
+            slow.resume();
+        });
+        assert_eq!(ttl, Some(100), "{members} members");
+        assert_eq!(checkpoint(), 0);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_new_grant_is_not_reported_missing_while_apply_is_blocked() {
+    let slow = SlowApply::start(3).await;
+    let leader = keeper(&slow.cluster).await;
+    leader.grant(8, 9).await;
+    slow.block(&[leader.id]).await;
+    slow.cluster.others(leader.id)[0].grant(ID.0, 9).await;
+    let (ttl, ()) = tokio::join!(leader.renew(ID), async {
+        assert_eq!(renew_unblocked(leader, LeaseId(8)).await, Some(9));
+        slow.resume();
+    });
+    assert_eq!(ttl, Some(9));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_new_leader_expires_nothing_while_apply_is_blocked() {
+    let slow = SlowApply::start(3).await;
+    let old = keeper(&slow.cluster).await;
+    old.grant(ID.0, 9).await;
+    slow.block(&slow.cluster.ids()).await;
+    slow.cluster.net.cut.lock().insert(old.id);
+    let new = another_leader(&slow.cluster, old.id).await;
+    let (ttl, ()) = tokio::join!(new.renew(ID), async {
+        new.pass(3600);
+        slow.resume();
+    });
+    assert_eq!(ttl, Some(9));
 }
