@@ -187,7 +187,7 @@ impl RaftHandle {
         let log = LogStore::new(wal.clone(), Arc::clone(&options.write_here));
         let feed = Feed::new();
         let (flying, members) = (Arc::clone(&flights), Arc::clone(&roster));
-        let began = wal.state().last.map_or(0, |last| last.index.0);
+        let began = wal.state().last.map_or((0, 0), |last| (last.term.0, last.index.0));
         let timing = (Arc::clone(&options.metrics), options.slow_apply);
         let (here, pending) = (Arc::clone(&options.write_here), Arc::clone(&options.disk_pending));
         let state_machine = StateMachine::new(

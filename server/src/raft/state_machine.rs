@@ -121,6 +121,8 @@ pub(crate) struct StateMachine {
     /// Where the log ended when the process began. What is applied up to there has been before, as
     /// far as clients are concerned: tokens that were made then ended with the former process.
     began: u64,
+    /// The term of that last entry.
+    began_term: u64,
     timing: Timing,
     disk_is_quick: Arc<dyn Fn() -> bool + Send + Sync>,
     /// What batches have taken of Raft's thread since it was left to others.
@@ -154,6 +156,7 @@ impl StateMachine {
             leases: None,
             auth,
             began: 0,
+            began_term: 0,
             timing,
             disk_is_quick: Arc::new(|| true),
             taken: Duration::ZERO,
@@ -169,11 +172,12 @@ impl StateMachine {
         mut self,
         leases: Arc<dyn LeaseDesk>,
         auth: Arc<dyn AuthDesk>,
-        began: u64,
+        (began_term, began): (u64, u64),
     ) -> Self {
         self.leases = Some(leases);
         self.auth = auth;
         self.began = began;
+        self.began_term = began_term;
         self
     }
 
@@ -322,6 +326,10 @@ impl StateMachine {
         if self.integrity.is_quarantined() {
             self.pass_over(batch_end, tickets);
             return Ok(());
+        }
+        // An entry of a later term was not in the log at start-up: it has replaced a truncated tail.
+        if let Some(new) = entries.iter().find(|entry| entry.position.term.0 > self.began_term) {
+            self.began = self.began.min(new.position.index.0.saturating_sub(1));
         }
         let (began, synced) = (Instant::now(), self.timing.metrics.requests.synced());
         // While RocksDB syncs its folder, at the end of each flush, whoever wants a snapshot of it or asks it

@@ -382,3 +382,29 @@ async fn behind_a_snapshot(cluster: &mut Cluster, root: &Asker) {
     ann.put("k/new", "0").await.unwrap();
     alike(cluster, &Asker::login(&there, "root", ROOT_PASSWORD).await).await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_restarted_leader_accepts_tokens_at_the_indexes_of_its_truncated_tail() {
+    let _room = room().await;
+    let mut cluster = Cluster::start_with(3, &[CHEAP, STEADY]);
+    let root = enabled(&cluster.servers[0].client().await).await;
+    let old = leader(&cluster, &root).await;
+    cluster.servers.rotate_left(old);
+    let root = root.at(&cluster.servers[0].client().await);
+    cluster.servers[1..].iter_mut().for_each(Server::kill);
+    for _ in 0..50 {
+        // Each put leaves an uncommitted entry in the leader's log.
+        assert!(tokio::time::timeout(PAUSE, root.put("k", "v")).await.is_err());
+    }
+    cluster.servers[0].kill();
+    cluster.servers[1..].iter_mut().for_each(Server::spawn);
+    cluster.servers[1..].iter_mut().for_each(Server::wait_ready);
+    cluster.servers[0].launch();
+
+    let clients = cluster.clients().await;
+    for issuer in &clients {
+        everywhere(&clients, &Asker::login(issuer, "root", ROOT_PASSWORD).await, None).await;
+    }
+    // Replay does not revive the token from before the restart.
+    everywhere(&clients[..1], &root, Some(Etcd::InvalidAuthToken)).await;
+}
