@@ -424,3 +424,49 @@ async fn etcdctl_locks_and_elects() {
         child.wait().unwrap();
     }
 }
+
+/// The smallest WAL segments, and the largest request size limit that they allow.
+const SMALL_SEGMENTS: [&str; 2] =
+    ["--keelson-wal-segment-bytes=1048576", "--max-request-bytes=524288"];
+
+#[tokio::test]
+async fn lock_and_election_commands_obey_the_request_size_limit() {
+    let server = Server::start_with(Kind::Keelson, &SMALL_SEGMENTS);
+    let client = server.client().await;
+    let lease = grant(&client, 10).await;
+    // A request with this name is within the limit. Its txn repeats the name, and is not.
+    let name = || vec![b'n'; 300_000].into();
+    let large = || vec![b'v'; 600_000].into();
+    let leader = |key| Some(LeaderKey { name: "e".into(), key, rev: 2, lease });
+    let campaign = |name, value| CampaignRequest { name, lease, value };
+    let proclaim = ProclaimRequest { leader: leader("e/a".into()), value: large() };
+    let fenced =
+        keelson_api::keelson::v1::LockRequest { name: name(), lease, ..Default::default() };
+    let (mut locks, mut elections) = (client.lock(), client.election());
+    for (call, error) in [
+        ("lock", locks.lock(LockRequest { name: name(), lease }).await.err()),
+        ("lock without a lease", locks.lock(LockRequest { name: name(), lease: 0 }).await.err()),
+        ("fenced lock", client.fenced_lock().lock(fenced).await.err()),
+        ("unlock", locks.unlock(UnlockRequest { key: large() }).await.err()),
+        ("campaign name", elections.campaign(campaign(name(), "v".into())).await.err()),
+        ("campaign value", elections.campaign(campaign("e".into(), large())).await.err()),
+        ("proclaim", elections.proclaim(proclaim).await.err()),
+        ("resign", elections.resign(ResignRequest { leader: leader(name()) }).await.err()),
+    ] {
+        let message = error.as_ref().map(Status::message);
+        assert_eq!(message, Some("etcdserver: request is too large"), "{call}");
+    }
+    assert_eq!(lock(&client, lease).await.unwrap().unwrap(), "lock/a");
+}
+
+#[tokio::test]
+async fn a_batch_of_large_election_commands_fits_into_a_wal_segment() {
+    let server = Server::start_with(Kind::Keelson, &SMALL_SEGMENTS);
+    let client = server.client().await;
+    let resign = async |_| {
+        let key = vec![b'k'; 100_000].into();
+        let leader = Some(LeaderKey { name: "e".into(), key, rev: 2, lease: 10 });
+        client.election().resign(ResignRequest { leader }).await.unwrap();
+    };
+    futures_util::future::join_all((0..32).map(resign)).await;
+}

@@ -136,6 +136,60 @@ async fn a_full_store_refuses_data_and_takes_it_again_when_it_is_not() {
     assert_eq!(all(&client).await, [key(0)]);
 }
 
+/// Overwrites one key until the quota is exceeded, and returns the alarms right after the error.
+async fn overwrite_until_full(client: &Client, len: usize) -> Vec<pb::AlarmMember> {
+    let filling = async {
+        loop {
+            if let Err(status) = put_bytes(client, 0, len).await {
+                return Etcd::from_status(&status);
+            }
+        }
+    };
+    assert_eq!(common::within(START_BOUND, "a full store", filling).await, Some(Etcd::NoSpace));
+    client.maintenance().alarm(pb::AlarmRequest::default()).await.unwrap().into_inner().alarms
+}
+
+#[tokio::test]
+async fn a_space_error_raises_the_alarm_until_the_request_would_fit() {
+    let server = Server::start_with(Kind::Keelson, &["--quota-backend-bytes=3990000"]);
+    let client = client(&server).await;
+    for number in 1..=3 {
+        put_bytes(&client, number, 1_000_000).await.unwrap();
+    }
+    // The fourth put is refused at 75 % of the quota.
+    assert_eq!(overwrite_until_full(&client, 1_000_000).await.len(), 1);
+    // The member checks once a second whether it can clear the alarm.
+    let cleared = poll(Duration::from_millis(2500), || (health(&server).0 == 200).then_some(()));
+    assert_eq!(cleared, None, "no space was freed");
+    compact(&client, delete_all(&client).await).await;
+    wait_for_alarm(&server, false);
+    put_bytes(&client, 0, 1_000_000).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_put_succeeds_right_after_compaction_and_disarm() {
+    let _room = room().await;
+    for members in [1, 3] {
+        let cluster = Cluster::start_with(members, &["--quota-backend-bytes=53248", STEADY]);
+        let clients = cluster.clients().await;
+        let client = &clients[0];
+        for physical in [false, true, false] {
+            assert_ne!(overwrite_until_full(client, 4096).await, []);
+            let revision = common::status(&cluster.servers[0]).await.header.unwrap().revision;
+            client.kv().compact(pb::CompactionRequest { revision, physical }).await.unwrap();
+            let raised = client.maintenance().alarm(pb::AlarmRequest::default()).await.unwrap();
+            for pb::AlarmMember { member_id, alarm } in raised.into_inner().alarms {
+                let action = pb::alarm_request::AlarmAction::Deactivate.into();
+                let disarm = pb::AlarmRequest { action, member_id, alarm };
+                client.maintenance().alarm(disarm).await.unwrap();
+            }
+            for client in &clients {
+                put_bytes(client, 0, 4096).await.unwrap();
+            }
+        }
+    }
+}
+
 #[tokio::test]
 async fn an_alarm_is_not_forgotten_at_a_restart() {
     let quota = format!("--quota-backend-bytes={QUOTA_BYTES}");

@@ -307,7 +307,8 @@ impl Comparer {
     async fn hashes(&self, memory: &mut Memory) {
         let when = Instant::now();
         let compacted = self.store.view().compacted();
-        let hashed = self.desk.hash(self.store.view().revision()).await;
+        let revision = self.store.view().revision();
+        let hashed = self.desk.hash(revision).await;
         let took = when.elapsed();
         memory.hashed = Some(Hashed { when, took, compacted });
         let Ok(own) = hashed else { return };

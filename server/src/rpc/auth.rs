@@ -23,9 +23,6 @@ use crate::auth::{Password, Passwords, SimpleTokens, Tokens, is_hash};
 use crate::tls::network_of;
 use crate::transport::Origin;
 
-/// About what a command on users and roles takes in the log, beside its names.
-const COMMAND_BYTES: usize = 64;
-
 /// Longer names fit no backup, whose file has them for keys: bbolt's bound.
 const NAME_BYTES_MAX: usize = 32_768;
 
@@ -62,19 +59,17 @@ impl AuthService {
         &self,
         caller: Caller,
         command: AuthCommand,
-        bytes: usize,
     ) -> Result<(AuthResponse, pb::ResponseHeader), Status> {
-        if bytes > self.kv.limits.request_bytes_max {
-            return Err(Etcd::RequestTooLarge.status());
-        }
         if let AuthCommand::UserAdd { name, .. } | AuthCommand::RoleAdd { name } = &command
             && name.len() > NAME_BYTES_MAX
         {
+            // etcd's error takes precedence.
+            self.kv.check_size(&Command::Auth(Box::new(command)))?;
             let text = format!("keelson: a name has {NAME_BYTES_MAX} bytes at the most");
             return Err(Status::invalid_argument(text));
         }
         let command = Command::Auth(Box::new(command));
-        let (stored, term) = self.kv.propose(command, &caller, bytes + COMMAND_BYTES).await?;
+        let (stored, term) = self.kv.propose(command, &caller).await?;
         let Stored::Auth(response) = stored else { unreachable!("auth answers as auth") };
         Ok((response, self.kv.header_at(response.revision, term)))
     }
@@ -84,9 +79,8 @@ impl AuthService {
         &self,
         request: &Request<T>,
         command: AuthCommand,
-        bytes: usize,
     ) -> Result<Option<pb::ResponseHeader>, Status> {
-        Ok(Some(self.run(caller_of(request), command, bytes).await?.1))
+        Ok(Some(self.run(caller_of(request), command).await?.1))
     }
 
     /// A password's hash, for one who may change passwords: hashing is too dear to be done for
@@ -147,7 +141,7 @@ impl AuthService {
                     letters: name(&letters),
                     revision,
                 };
-                let (done, header) = self.run(Caller::Anonymous, command, user.len()).await?;
+                let (done, header) = self.run(Caller::Anonymous, command).await?;
                 Ok((SimpleTokens::token(&letters, done.index.0), header))
             }
         }
@@ -174,7 +168,7 @@ impl Auth for AuthService {
         &self,
         request: Request<pb::AuthEnableRequest>,
     ) -> Result<Response<pb::AuthEnableResponse>, Status> {
-        let header = self.change(&request, AuthCommand::Enable, 0).await?;
+        let header = self.change(&request, AuthCommand::Enable).await?;
         Ok(Response::new(pb::AuthEnableResponse { header }))
     }
 
@@ -182,7 +176,7 @@ impl Auth for AuthService {
         &self,
         request: Request<pb::AuthDisableRequest>,
     ) -> Result<Response<pb::AuthDisableResponse>, Status> {
-        let header = self.change(&request, AuthCommand::Disable, 0).await?;
+        let header = self.change(&request, AuthCommand::Disable).await?;
         Ok(Response::new(pb::AuthDisableResponse { header }))
     }
 
@@ -235,9 +229,8 @@ impl Auth for AuthService {
             true => Bytes::new(),
             false => self.hash(&request, &asked.password, &asked.hashed_password).await?,
         };
-        let bytes = asked.name.len() + password.len();
         let command = AuthCommand::UserAdd { name: name(&asked.name), password, no_password };
-        let header = self.change(&request, command, bytes).await?;
+        let header = self.change(&request, command).await?;
         Ok(Response::new(pb::AuthUserAddResponse { header }))
     }
 
@@ -272,8 +265,7 @@ impl Auth for AuthService {
         request: Request<pb::AuthUserDeleteRequest>,
     ) -> Result<Response<pb::AuthUserDeleteResponse>, Status> {
         let asked = name(&request.get_ref().name);
-        let bytes = asked.len();
-        let header = self.change(&request, AuthCommand::UserDelete { name: asked }, bytes).await?;
+        let header = self.change(&request, AuthCommand::UserDelete { name: asked }).await?;
         Ok(Response::new(pb::AuthUserDeleteResponse { header }))
     }
 
@@ -283,9 +275,8 @@ impl Auth for AuthService {
     ) -> Result<Response<pb::AuthUserChangePasswordResponse>, Status> {
         let asked = request.get_ref();
         let password = self.hash(&request, &asked.password, &asked.hashed_password).await?;
-        let bytes = asked.name.len() + password.len();
         let command = AuthCommand::UserChangePassword { name: name(&asked.name), password };
-        let header = self.change(&request, command, bytes).await?;
+        let header = self.change(&request, command).await?;
         Ok(Response::new(pb::AuthUserChangePasswordResponse { header }))
     }
 
@@ -294,10 +285,9 @@ impl Auth for AuthService {
         request: Request<pb::AuthUserGrantRoleRequest>,
     ) -> Result<Response<pb::AuthUserGrantRoleResponse>, Status> {
         let asked = request.get_ref();
-        let bytes = asked.user.len() + asked.role.len();
         let (user, role) = (name(&asked.user), name(&asked.role));
         let command = AuthCommand::UserGrantRole { user, role };
-        let header = self.change(&request, command, bytes).await?;
+        let header = self.change(&request, command).await?;
         Ok(Response::new(pb::AuthUserGrantRoleResponse { header }))
     }
 
@@ -306,10 +296,9 @@ impl Auth for AuthService {
         request: Request<pb::AuthUserRevokeRoleRequest>,
     ) -> Result<Response<pb::AuthUserRevokeRoleResponse>, Status> {
         let asked = request.get_ref();
-        let bytes = asked.name.len() + asked.role.len();
         let (user, role) = (name(&asked.name), name(&asked.role));
         let command = AuthCommand::UserRevokeRole { user, role };
-        let header = self.change(&request, command, bytes).await?;
+        let header = self.change(&request, command).await?;
         Ok(Response::new(pb::AuthUserRevokeRoleResponse { header }))
     }
 
@@ -318,8 +307,7 @@ impl Auth for AuthService {
         request: Request<pb::AuthRoleAddRequest>,
     ) -> Result<Response<pb::AuthRoleAddResponse>, Status> {
         let asked = name(&request.get_ref().name);
-        let bytes = asked.len();
-        let header = self.change(&request, AuthCommand::RoleAdd { name: asked }, bytes).await?;
+        let header = self.change(&request, AuthCommand::RoleAdd { name: asked }).await?;
         Ok(Response::new(pb::AuthRoleAddResponse { header }))
     }
 
@@ -359,8 +347,7 @@ impl Auth for AuthService {
         request: Request<pb::AuthRoleDeleteRequest>,
     ) -> Result<Response<pb::AuthRoleDeleteResponse>, Status> {
         let asked = name(&request.get_ref().role);
-        let bytes = asked.len();
-        let header = self.change(&request, AuthCommand::RoleDelete { name: asked }, bytes).await?;
+        let header = self.change(&request, AuthCommand::RoleDelete { name: asked }).await?;
         Ok(Response::new(pb::AuthRoleDeleteResponse { header }))
     }
 
@@ -370,11 +357,10 @@ impl Auth for AuthService {
     ) -> Result<Response<pb::AuthRoleGrantPermissionResponse>, Status> {
         let asked = request.get_ref();
         let given = asked.perm.clone().ok_or(Etcd::PermissionNotGiven.status())?;
-        let bytes = asked.name.len() + given.key.len() + given.range_end.len();
         let permission = convert::read_permission(given).ok_or(Etcd::InvalidAuthMgmt.status())?;
         let role = name(&asked.name);
         let command = AuthCommand::RoleGrantPermission { role, permission };
-        let header = self.change(&request, command, bytes).await?;
+        let header = self.change(&request, command).await?;
         Ok(Response::new(pb::AuthRoleGrantPermissionResponse { header }))
     }
 
@@ -383,10 +369,9 @@ impl Auth for AuthService {
         request: Request<pb::AuthRoleRevokePermissionRequest>,
     ) -> Result<Response<pb::AuthRoleRevokePermissionResponse>, Status> {
         let asked = request.get_ref();
-        let bytes = asked.role.len() + asked.key.len() + asked.range_end.len();
         let range = KeyRange { key: asked.key.clone(), end: asked.range_end.clone() };
         let command = AuthCommand::RoleRevokePermission { role: name(&asked.role), range };
-        let header = self.change(&request, command, bytes).await?;
+        let header = self.change(&request, command).await?;
         Ok(Response::new(pb::AuthRoleRevokePermissionResponse { header }))
     }
 }

@@ -71,6 +71,7 @@ impl Queues {
         if let standing @ Standing::Held(_) = self.standing(&seen, claim).await? {
             return Ok((standing, None));
         }
+        drop(seen);
         let view = self.view(&claim.name).await?;
         let header = self.kv.header(view.revision());
         Ok((self.standing(&view, claim).await?, Some(header)))

@@ -12,7 +12,6 @@ use keelson_api::keelson::v1::{
     VerifyRequest, VerifyResponse,
 };
 use keelson_store::types::{LeaseId, Revision};
-use prost::Message as _;
 use tonic::{Request, Response, Status};
 
 use super::claim::{Claim, Standing};
@@ -58,7 +57,6 @@ impl Lock for FencedLockService {
         let GuardRequest { key, token, txn } = request.into_inner();
         let claim = claim(key, token)?;
         let txn = txn.unwrap_or_default();
-        let bytes = txn.encoded_len();
         let txn = self.0.kv.checked_txn(txn)?;
         let (key, token) = match queues.holder(&claim).await? {
             (Standing::Held(own), _) => (own.key, own.create_revision),
@@ -69,7 +67,7 @@ impl Lock for FencedLockService {
             }
         };
         let (txn, reading) = guarded(key, token, txn);
-        let (response, header) = self.0.kv.run_txn(txn, queues.asker(), bytes).await?;
+        let (response, header) = self.0.kv.run_txn(txn, queues.asker()).await?;
         let txn = reading.read(response).map(|inner| convert::txn_response(inner, header));
         let (held, not_held) = match txn {
             Some(_) => (true, NotHeld::None),
@@ -94,6 +92,7 @@ impl Lock for FencedLockService {
         let view = queues.view(&claim.name).await?;
         let header = Some(self.0.kv.header(view.revision()));
         let standing = self.0.standing(&view, &claim).await?;
+        drop(view);
         let mut response = VerifyResponse {
             header,
             held: matches!(standing, Standing::Held(_)),

@@ -26,7 +26,7 @@ use tonic::Status;
 
 use super::guard::{only, still};
 use super::places::Write;
-use super::queue::{COMMAND_BYTES, Place, Queues, look, name_of, waited_at};
+use super::queue::{Place, Queues, look, name_of, waited_at};
 
 /// Pause before it is tried again to give a place back: nobody else will, and others wait behind it.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
@@ -198,13 +198,17 @@ async fn linger(queues: Queues, place: Place, written: Revision) -> Result<(), S
     if !waited_at(&view, name, &place, written).await? {
         return Ok(());
     }
+    // A view pins history, and the waits below have no time limit.
+    drop(view);
     loop {
         // Any view will do: who is gone from before a place does not come back.
         let view = queues.kv.store.view();
         let (ahead, last) = look(&view, name, &place).await?;
+        let revision = view.revision();
+        drop(view);
         match ahead {
             _ if last != Some(written) => return Ok(()),
-            Some(ahead) => queues.change_of(ahead, place.key.clone(), view.revision()).await?,
+            Some(ahead) => queues.change_of(ahead, place.key.clone(), revision).await?,
             None => break,
         }
     }
@@ -220,7 +224,7 @@ async fn linger(queues: Queues, place: Place, written: Revision) -> Result<(), S
 /// not stand in the way of others for that.
 async fn end(queues: &Queues, lease: LeaseId) -> Result<(), Status> {
     let revoke = Command::LeaseRevoke(LeaseRevoke { id: lease, expiry: None });
-    match queues.kv.propose_own(revoke, COMMAND_BYTES).await {
+    match queues.kv.propose_own(revoke).await {
         Err(status) if Etcd::from_status(&status) != Some(Etcd::LeaseNotFound) => Err(status),
         Ok(_) | Err(_) => Ok(()),
     }

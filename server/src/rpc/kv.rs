@@ -8,7 +8,7 @@ use http::Response;
 use keelson_api::errors::Error as Etcd;
 use keelson_api::etcdserverpb as pb;
 use keelson_store::auth::{Caller, Need, command_needs, txn_needs};
-use keelson_store::command::{Command, Compact, Range, SortTarget, Txn};
+use keelson_store::command::{Command, Compact, Range, SortTarget, Txn, codec};
 use keelson_store::response::{Outcome, Response as Stored, TxnResponse};
 use keelson_store::types::Revision;
 use keelson_store::{Store, View, validate};
@@ -40,6 +40,10 @@ const INLINE_ROWS_MAX: u64 = 1000;
 
 /// So do answers of up to this many bytes.
 const INLINE_BYTES_MAX: usize = 512 << 10;
+
+/// A command may exceed the request size limit by this many bytes: a put takes a few more bytes in
+/// the Raft log than in protobuf.
+const ENCODING_ALLOWANCE_BYTES: usize = 16;
 
 /// The KV service of one runtime.
 #[derive(Clone)]
@@ -146,7 +150,7 @@ impl KvService {
         let put = convert::put(decode(request)?);
         validate::put(&put).map_err(errors::invalid)?;
         let room = room_to_tell(put.prev_kv, untaken, bytes).await?;
-        let (stored, term) = self.propose(Command::Put(put), caller, bytes).await?;
+        let (stored, term) = self.propose(Command::Put(put), caller).await?;
         let Stored::Put(response) = stored else { unreachable!("a put answers as a put") };
         let header = self.header_at(response.revision, term);
         answer(&convert::put_response(response, header), room)
@@ -163,7 +167,7 @@ impl KvService {
         let delete = convert::delete_range(decode(request)?);
         validate::delete_range(&delete).map_err(errors::invalid)?;
         let room = room_to_tell(delete.prev_kv, untaken, bytes).await?;
-        let (stored, term) = self.propose(Command::DeleteRange(delete), caller, bytes).await?;
+        let (stored, term) = self.propose(Command::DeleteRange(delete), caller).await?;
         let Stored::DeleteRange(response) = stored else {
             unreachable!("a delete answers as a delete")
         };
@@ -184,7 +188,7 @@ impl KvService {
         }
         let bytes = admitted?;
         let room = room_to_tell(tells(&txn), &origin.untaken_of_writes, bytes).await?;
-        let (stored, term) = self.propose(Command::Txn(txn), asker.caller, bytes).await?;
+        let (stored, term) = self.propose(Command::Txn(txn), asker.caller).await?;
         let Stored::Txn(response) = stored else { unreachable!("a txn answers as a txn") };
         let header = self.header_at(response.revision, term);
         answer(&convert::txn_response(response, header), room)
@@ -198,12 +202,11 @@ impl KvService {
         Ok(txn)
     }
 
-    /// Does a txn that has been checked, and takes so many bytes; answers with the header, too.
+    /// Does a txn that has been checked; answers with the header, too.
     pub(super) async fn run_txn(
         &self,
         txn: Txn,
         asker: Asker<'_>,
-        bytes: usize,
     ) -> Result<(TxnResponse, pb::ResponseHeader), Status> {
         if reads_only(&txn) {
             let view = self.view(false).await?;
@@ -212,10 +215,7 @@ impl KvService {
             let read = move || view.read_txn(&txn).map_err(|error| errors::not_read(&error));
             return Ok((blocking(read).await?, header));
         }
-        if bytes > self.limits.request_bytes_max {
-            return Err(Etcd::RequestTooLarge.status());
-        }
-        let (stored, term) = self.propose(Command::Txn(txn), asker.caller, bytes).await?;
+        let (stored, term) = self.propose(Command::Txn(txn), asker.caller).await?;
         let Stored::Txn(response) = stored else { unreachable!("a txn answers as a txn") };
         let header = self.header_at(response.revision, term);
         Ok((response, header))
@@ -263,10 +263,9 @@ impl KvService {
 
     /// `KV.Compact`.
     pub(super) async fn compact(&self, request: Bytes, caller: &Caller) -> Answer {
-        let bytes = request.len();
         let request: pb::CompactionRequest = decode(request)?;
         let compact = Compact { revision: Revision(request.revision) };
-        let (stored, term) = self.propose(Command::Compact(compact), caller, bytes).await?;
+        let (stored, term) = self.propose(Command::Compact(compact), caller).await?;
         let Stored::Compact(response) = stored else { unreachable!("so does a compaction") };
         if request.physical {
             // The sender is gone only when the node stops.
@@ -293,11 +292,8 @@ impl KvService {
         &self,
         command: Command,
         caller: &Caller,
-        bytes: usize,
     ) -> Result<(Stored, u64), Status> {
-        self.check_distance()?;
-        self.check_room(&command, caller, bytes).await?;
-        self.carry_out(command.on_behalf_of(caller.clone()), bytes).await
+        self.submit(command, Some(caller), None).await
     }
 
     /// The same for who has to know what becomes of the command, even when it has been answered that it
@@ -306,26 +302,47 @@ impl KvService {
         &self,
         command: Command,
         caller: &Caller,
-        bytes: usize,
         late: Late,
     ) -> Result<(Stored, u64), Status> {
-        self.check_distance()?;
-        self.check_room(&command, caller, bytes).await?;
-        let command = command.on_behalf_of(caller.clone());
-        self.answered(self.proposer.propose_and_hear(command, bytes, late).await)
+        self.submit(command, Some(caller), Some(late)).await
     }
 
     /// The same for what nobody asks for: the node puts right what it has done for somebody.
-    pub(super) async fn propose_own(
-        &self,
-        command: Command,
-        bytes: usize,
-    ) -> Result<(Stored, u64), Status> {
-        self.carry_out(command.on_behalf_of(Caller::Node), bytes).await
+    pub(super) async fn propose_own(&self, command: Command) -> Result<(Stored, u64), Status> {
+        self.submit(command, None, None).await
     }
 
-    async fn carry_out(&self, command: Command, bytes: usize) -> Result<(Stored, u64), Status> {
-        self.answered(self.proposer.propose(command, bytes).await)
+    /// The only path from an RPC to the proposer. `caller` is `None` for the node's own commands.
+    ///
+    /// Sizes are measured here and not estimated by the services: a command can be several times
+    /// larger than its request, and an entry that exceeds a WAL segment stops Raft.
+    async fn submit(
+        &self,
+        command: Command,
+        caller: Option<&Caller>,
+        late: Option<Late>,
+    ) -> Result<(Stored, u64), Status> {
+        let bytes = self.check_size(&command)?;
+        if let Some(caller) = caller {
+            self.check_distance()?;
+            self.check_room(&command, caller, bytes).await?;
+        }
+        let command = command.on_behalf_of(caller.cloned().unwrap_or(Caller::Node));
+        // The caller's name counts toward the size of a batch.
+        let bytes = codec::encoded_len(&command);
+        self.answered(match late {
+            Some(late) => self.proposer.propose_and_hear(command, bytes, late).await,
+            None => self.proposer.propose(command, bytes).await,
+        })
+    }
+
+    /// Returns the command's size in the Raft log, if `--max-request-bytes` allows it.
+    pub(super) fn check_size(&self, command: &Command) -> Result<usize, Status> {
+        let bytes = codec::encoded_len(command);
+        if bytes.saturating_sub(ENCODING_ALLOWANCE_BYTES) > self.limits.request_bytes_max {
+            return Err(Etcd::RequestTooLarge.status());
+        }
+        Ok(bytes)
     }
 
     fn answered(&self, proposed: Result<Proposal, ProposeError>) -> Result<(Stored, u64), Status> {
@@ -358,8 +375,12 @@ impl KvService {
         self.check_rights(command, caller).await?;
         if adds_data(command) {
             self.check_alarms(command, caller).await?;
-            if !self.space.admits((bytes + KEY_OVERHEAD_BYTES) as u64) {
-                return Err(Etcd::NoSpace.status());
+            let bytes = (bytes + KEY_OVERHEAD_BYTES) as u64;
+            if !self.space.fits(bytes) {
+                let admitted = Box::pin(self.space.admit_or_raise(bytes, &self.proposer)).await;
+                if !admitted.map_err(|error| errors::not_proposed(error, false))? {
+                    return Err(Etcd::NoSpace.status());
+                }
             }
         }
         Ok(())

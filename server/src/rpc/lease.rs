@@ -49,9 +49,6 @@ pub(super) struct LeaseService {
     pub(super) room: LeaseRoom,
 }
 
-/// About what a grant or a revocation takes in the log.
-const COMMAND_BYTES: usize = 24;
-
 type NoAnswers = stream::Empty<Result<pb::LeaseKeepAliveResponse, Status>>;
 
 impl LeaseService {
@@ -62,7 +59,7 @@ impl LeaseService {
         caller: &Caller,
     ) -> Result<Option<pb::ResponseHeader>, Status> {
         let grant = Command::LeaseGrant(LeaseGrant { id, ttl });
-        let (stored, term) = self.kv.propose(grant, caller, COMMAND_BYTES).await?;
+        let (stored, term) = self.kv.propose(grant, caller).await?;
         let Stored::LeaseGrant(response) = stored else { unreachable!("a grant answers as one") };
         Ok(Some(self.kv.header_at(response.revision, term)))
     }
@@ -158,7 +155,7 @@ impl Lease for LeaseService {
     ) -> Result<Response<pb::LeaseRevokeResponse>, Status> {
         let revoke = LeaseRevoke { id: LeaseId(request.get_ref().id), expiry: None };
         let (revoke, caller) = (Command::LeaseRevoke(revoke), caller_of(&request));
-        let (stored, term) = self.kv.propose(revoke, &caller, COMMAND_BYTES).await?;
+        let (stored, term) = self.kv.propose(revoke, &caller).await?;
         let Stored::LeaseRevoke(response) = stored else { unreachable!("so does a revocation") };
         let header = Some(self.kv.header_at(response.revision, term));
         Ok(Response::new(pb::LeaseRevokeResponse { header }))

@@ -37,10 +37,9 @@ impl Lock for LockService {
     ) -> Result<Response<UnlockResponse>, Status> {
         let caller = caller_of(&request);
         let key = request.into_inner().key;
-        let bytes = key.len();
         let range = KeyRange { key, end: bytes::Bytes::new() };
         let delete = Command::DeleteRange(DeleteRange { range, prev_kv: false });
-        let (stored, term) = self.0.kv.propose(delete, &caller, bytes).await?;
+        let (stored, term) = self.0.kv.propose(delete, &caller).await?;
         let Stored::DeleteRange(response) = stored else {
             unreachable!("a delete answers as a delete")
         };

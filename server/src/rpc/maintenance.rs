@@ -22,9 +22,6 @@ use crate::node::{Identity, while_waited_for};
 use crate::observe::metrics::Metrics;
 use crate::raft::{BarrierError, Change, MemberId, RaftHandle, ReadBarrier, Version};
 
-/// About what raising an alarm takes in the log.
-const ALARM_BYTES: usize = 24;
-
 /// The Maintenance service of one runtime.
 #[derive(Clone)]
 pub(super) struct MaintenanceService {
@@ -147,7 +144,7 @@ impl Maintenance for MaintenanceService {
         };
         let alarm = Alarm { member: asked.member_id, kind };
         let command = Command::Alarm(AlarmCommand { raise, alarm });
-        let (stored, term) = self.kv.propose(command, &caller, ALARM_BYTES).await?;
+        let (stored, term) = self.kv.propose(command, &caller).await?;
         let Stored::Alarm(done) = stored else { unreachable!("an alarm answers as an alarm") };
         // etcd lists what has been raised also if it was before, and what has been cleared if it was.
         let told = (raise || done.changed).then(|| alarms::member(alarm));

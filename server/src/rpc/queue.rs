@@ -31,9 +31,6 @@ use super::kv::{KvService, blocking};
 use super::lease::LeaseService;
 use crate::watch::{Hub, Inside};
 
-/// About what a place in a queue takes in the log, beside its name and value.
-pub(super) const COMMAND_BYTES: usize = 128;
-
 /// Seconds that a lease lives which the server makes for somebody who has none; etcd's.
 pub(super) const OWN_LEASE_TTL: i64 = 60;
 
@@ -142,7 +139,8 @@ impl Queues {
                 return queues.take_place(&name, LeaseId(lease), None, value).await;
             }
             let lease = queues.leases.grant_any(own_ttl, &queues.caller).await?.0;
-            queues.take_place(&name, lease, Some(lease), value).await
+            let taking = Box::pin(queues.take_place(&name, lease, Some(lease), value));
+            queues.while_renewing(Some(lease), taking).await
         });
         joining.await.unwrap_or_else(|_| Err(Etcd::Stopped.status()))
     }
@@ -167,9 +165,9 @@ impl Queues {
             txn.compare = vec![still(key.clone(), Revision(0))];
             txn.failure = vec![look, Op::Put(as_it_is(key))];
         }
-        let (bytes, (late, told)) = (bytes_of(&txn), oneshot::channel());
+        let (late, told) = oneshot::channel();
         let txn = Command::Txn(txn);
-        let (stored, _) = match self.kv.propose_and_hear(txn, &self.caller, bytes, late).await {
+        let (stored, _) = match self.kv.propose_and_hear(txn, &self.caller, late).await {
             Ok(answered) => answered,
             Err(status) => {
                 if made.is_none() {
@@ -190,12 +188,35 @@ impl Queues {
         joined: &mut Joined,
         limit: Option<Duration>,
     ) -> Result<Turn, Status> {
+        let made = joined.made();
+        self.while_renewing(made, Box::pin(self.wait_for_head(name, joined, limit))).await
+    }
+
+    /// Runs `work` while renewing the lease that the server granted for it, if there is one. Any
+    /// step of `work` can wait behind a slow apply.
+    async fn while_renewing<T>(&self, lease: Option<LeaseId>, work: impl Future<Output = T>) -> T {
+        tokio::select! {
+            biased;
+            done = work => done,
+            never = self.keep_alive(lease) => match never {},
+        }
+    }
+
+    async fn wait_for_head(
+        &self,
+        name: &[u8],
+        joined: &mut Joined,
+        limit: Option<Duration>,
+    ) -> Result<Turn, Status> {
         let until = limit.and_then(|limit| Instant::now().checked_add(limit));
-        let (place, made) = (joined.place.clone(), joined.made());
+        let place = joined.place.clone();
         loop {
             let view = self.kv.view(false).await?;
             self.permit_as(&view, &as_of(&view, &self.caller), name)?;
             let (ahead, written) = look(&view, name, &place).await?;
+            let revision = view.revision();
+            // A view pins history, and the wait below has no time limit.
+            drop(view);
             let Some(written) = written else {
                 joined.lost();
                 return Ok(Turn::Lost);
@@ -205,16 +226,10 @@ impl Queues {
                     return Ok(Turn::Lost);
                 }
                 self.heads.note(name, place.revision, &place.key);
-                return Ok(Turn::Come(self.kv.header(view.revision())));
+                return Ok(Turn::Come(self.kv.header(revision)));
             };
             joined.waits(written);
-            let change = self.change_of(ahead, place.key.clone(), view.revision());
-            let change = async {
-                tokio::select! {
-                    changed = change => changed,
-                    never = self.keep_alive(made) => match never {},
-                }
-            };
+            let change = self.change_of(ahead, place.key.clone(), revision);
             match until {
                 None => change.await?,
                 Some(until) => match timeout_at(until, change).await {
@@ -254,6 +269,8 @@ impl Queues {
     /// the call is answered.
     async fn keep_alive(&self, made: Option<LeaseId>) -> Infallible {
         let Some(lease) = made else { return std::future::pending().await };
+        // An uncontended call ends before it needs a renewal.
+        tokio::time::sleep(RENEWAL_PAUSE_MIN).await;
         loop {
             let told = self.leases.room.lessor.ask(&[lease], true).await.pop();
             let left = told.and_then(Result::ok).flatten().map_or(0, |left| left.millis);
@@ -305,8 +322,7 @@ impl Queues {
     }
 
     async fn txn(&self, txn: Txn) -> Result<(TxnResponse, pb::ResponseHeader), Status> {
-        let bytes = bytes_of(&txn);
-        let (stored, term) = self.kv.propose(Command::Txn(txn), &self.caller, bytes).await?;
+        let (stored, term) = self.kv.propose(Command::Txn(txn), &self.caller).await?;
         let Stored::Txn(response) = stored else { unreachable!("a txn answers as a txn") };
         let header = self.kv.header_at(response.revision, term);
         Ok((response, header))
@@ -314,19 +330,10 @@ impl Queues {
 
     /// The same on behalf of the node, about a place that it has taken for somebody.
     pub(super) async fn own_txn(&self, txn: Txn) -> Result<TxnResponse, Status> {
-        let (stored, _) = self.kv.propose_own(Command::Txn(txn), COMMAND_BYTES).await?;
+        let (stored, _) = self.kv.propose_own(Command::Txn(txn)).await?;
         let Stored::Txn(response) = stored else { unreachable!("a txn answers as a txn") };
         Ok(response)
     }
-}
-
-/// About what a txn takes in the log.
-fn bytes_of(txn: &Txn) -> usize {
-    let puts = txn.success.iter().map(|op| match op {
-        Op::Put(put) => put.key.len() + put.value.len(),
-        Op::Range(_) | Op::DeleteRange(_) | Op::Txn(_) => 0,
-    });
-    puts.sum::<usize>() + COMMAND_BYTES
 }
 
 /// Who has waited, as of now. It showed who it is when it came: its token may have ended since, and

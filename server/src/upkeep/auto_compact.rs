@@ -33,7 +33,8 @@ pub(crate) async fn compact_by_itself(
             loop {
                 tokio::time::sleep(pause(period)).await;
                 // Who follows counts as well, as it may lead before a period is over.
-                if let Some(to) = samples.take(store.view().revision(), leads()) {
+                let revision = store.view().revision();
+                if let Some(to) = samples.take(revision, leads()) {
                     compact(&store, &proposer, to).await;
                 }
             }
@@ -42,7 +43,8 @@ pub(crate) async fn compact_by_itself(
             tokio::time::sleep(COUNT_INTERVAL).await;
             let kept = i64::try_from(kept).unwrap_or(i64::MAX);
             if leads() {
-                compact(&store, &proposer, Revision(store.view().revision().0 - kept)).await;
+                let revision = store.view().revision();
+                compact(&store, &proposer, Revision(revision.0 - kept)).await;
             }
         },
     }

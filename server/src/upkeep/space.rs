@@ -4,10 +4,12 @@
 //! by all members or by none, by the alarm that is raised through the log. So whoever is told that
 //! there is no space knows that nothing was written. What is counted is what is needed: living keys
 //! and the history that can be read, not what is waiting to be swept up. The alarm goes by itself.
+//!
+//! A request is refused only on a fresh measurement, and only once the alarm is raised.
 
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
 
 use keelson_store::Store;
@@ -15,9 +17,9 @@ use keelson_store::alarm::{Alarm, AlarmKind};
 use keelson_store::auth::Caller;
 use keelson_store::command::{AlarmCommand, Command};
 use keelson_wal::{Health, Wal};
-use tokio::sync::Notify;
+use tokio::sync::Mutex;
 
-use crate::raft::{Proposer, RaftHandle, Room};
+use crate::raft::{ProposeError, Proposer, RaftHandle, Room};
 
 /// Time between two looks: a disk of a gigabyte a second gains a gigabyte between them.
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
@@ -66,8 +68,13 @@ pub(crate) struct Space {
     free_for_log: AtomicU64,
     /// The log found no room for its next file, as of the last look.
     log_is_full: AtomicBool,
-    /// A request was refused.
-    refused: Notify,
+    /// The store's count of bytes put when `history` was measured.
+    put_bytes: AtomicU64,
+    /// The compacted revision that `measure` last flushed the store for.
+    flushed_compaction: AtomicI64,
+    /// The size of the request that raised the alarm, or 0. The alarm stays until that request would
+    /// fit. The lock is held while the alarm changes.
+    refused_bytes: Mutex<u64>,
 }
 
 impl Space {
@@ -80,26 +87,74 @@ impl Space {
             free: AtomicU64::new(u64::MAX),
             free_for_log: AtomicU64::new(u64::MAX),
             log_is_full: AtomicBool::new(false),
-            refused: Notify::new(),
+            put_bytes: AtomicU64::new(0),
+            flushed_compaction: AtomicI64::new(0),
+            refused_bytes: Mutex::new(0),
         };
         space.look();
         Arc::new(space)
     }
 
-    /// Whether there is room for so many bytes more.
-    pub(crate) fn admits(&self, bytes: u64) -> bool {
+    /// Whether `bytes` more fit, by the last measurement.
+    pub(crate) fn fits(&self, bytes: u64) -> bool {
         let quota = self.options.quota.unwrap_or(u64::MAX);
-        let fits = self.used().saturating_add(bytes) <= quota && !self.disk_is_full();
-        if !fits {
-            self.refused.notify_one();
+        self.used().saturating_add(bytes) <= quota && !self.disk_is_full()
+    }
+
+    /// Measures again for a request that did not [fit](Self::fits). Returns true if it fits now, and
+    /// false once the NOSPACE alarm is raised.
+    ///
+    /// # Errors
+    /// The alarm could not be raised within the request timeout.
+    pub(crate) async fn admit_or_raise(
+        self: &Arc<Self>,
+        bytes: u64,
+        proposer: &Proposer,
+    ) -> Result<bool, ProposeError> {
+        let decision = async {
+            let mut refused_bytes = self.refused_bytes.lock().await;
+            if self.store.view().alarms().any(AlarmKind::NoSpace) {
+                return Ok(false);
+            }
+            // A request ahead in the queue may have measured already.
+            if !self.fits(bytes) {
+                self.measure().await;
+            }
+            if self.fits(bytes) {
+                return Ok(true);
+            }
+            *refused_bytes = bytes;
+            self.set_alarm(true, proposer).await.map(|()| false)
+        };
+        let decided = tokio::time::timeout(proposer.timeout(), decision).await;
+        decided.unwrap_or(Err(ProposeError::Timeout))
+    }
+
+    /// Measures usage without compacted history. Memtables count in full, so the first measurement
+    /// after a compaction flushes them.
+    async fn measure(self: &Arc<Self>) {
+        let this = Arc::clone(self);
+        let measuring = tokio::task::spawn_blocking(move || {
+            let compacted = this.store.view().compacted().0;
+            if compacted > this.flushed_compaction.load(Ordering::Relaxed) && !this.disk_is_full() {
+                match this.store.flush() {
+                    Ok(()) => this.flushed_compaction.store(compacted, Ordering::Relaxed),
+                    Err(error) => tracing::warn!(%error, "flush before the quota check failed"),
+                }
+            }
+            this.look();
+        });
+        if let Err(error) = measuring.await {
+            tracing::error!(%error, "disk space check failed");
         }
-        fits
     }
 
     /// Bytes of history, or of the living keys if those are more: after a compaction history may
     /// have left what lives, and without one it has all of it.
     pub(crate) fn used(&self) -> u64 {
-        self.store.view().live_bytes().max(self.history.load(Ordering::Relaxed))
+        let put_bytes = self.store.metrics().put_bytes.get();
+        let unmeasured = put_bytes.saturating_sub(self.put_bytes.load(Ordering::Relaxed));
+        self.store.view().live_bytes().max(self.history.load(Ordering::Relaxed) + unmeasured)
     }
 
     /// Bytes that the disk has left, as of the last look; the one with less, if there are two.
@@ -138,13 +193,15 @@ impl Space {
     pub(crate) async fn watch(self: Arc<Self>, raft: RaftHandle, proposer: Proposer) {
         let mut warned = 0;
         loop {
-            // Whichever comes first.
-            drop(tokio::time::timeout(LOOK_INTERVAL, self.refused.notified()).await);
+            tokio::time::sleep(LOOK_INTERVAL).await;
+            // A slow check must not overwrite the newer measurement of a request.
+            let measuring = self.refused_bytes.lock().await;
             let this = Arc::clone(&self);
             // It may have to wait for the disk.
             if let Err(error) = tokio::task::spawn_blocking(move || this.look()).await {
                 tracing::error!(%error, "nobody has looked how much room there is");
             }
+            drop(measuring);
             warned = self.warn(warned);
             self.ring(&raft, &proposer).await;
             self.clear_strangers(&raft, &proposer).await;
@@ -152,8 +209,12 @@ impl Space {
     }
 
     fn look(&self) {
+        let put_bytes = self.store.metrics().put_bytes.get();
         match self.store.history_bytes() {
-            Ok(bytes) => self.history.store(bytes, Ordering::Relaxed),
+            Ok(bytes) => {
+                self.history.store(bytes, Ordering::Relaxed);
+                self.put_bytes.store(put_bytes, Ordering::Relaxed);
+            }
             Err(error) => tracing::warn!(%error, "the size of the store could not be read"),
         }
         self.look_at_disks();
@@ -180,47 +241,63 @@ impl Space {
         self.disk_free() < self.options.reserve || self.log_is_full.load(Ordering::Relaxed)
     }
 
-    /// Whether this member needs the alarm, given that it is raised or not.
-    fn needs_alarm(&self, raised: bool) -> bool {
+    /// Whether usage is still too high to clear the alarm.
+    fn needs_alarm(&self) -> bool {
         // Raised at the reserve, cleared at half as much again, so that it does not flutter.
-        let is_near = raised && self.disk_free() < self.options.reserve / 2 * 3;
+        let is_near = self.disk_free() < self.options.reserve / 2 * 3;
         let is_full = self.disk_is_full() || is_near;
         let Some(quota) = self.options.quota else { return is_full };
         is_full || self.used() >= quota / 100 * CLEAR_PERCENT + quota % 100
     }
 
     /// Raises or clears this member's alarm, if that is due.
-    pub(crate) async fn ring(&self, raft: &RaftHandle, proposer: &Proposer) {
-        let alarm = Alarm { member: self.options.member, kind: AlarmKind::NoSpace };
-        let raised = self.store.view().alarms().contains(alarm);
-        let raise = self.needs_alarm(raised);
-        // It is raised when something did not fit, or when the disk is full.
-        if raise == raised || (raise && !self.is_over()) {
-            return;
+    pub(crate) async fn ring(self: &Arc<Self>, raft: &RaftHandle, proposer: &Proposer) {
+        let mut refused_bytes = self.refused_bytes.lock().await;
+        let alarms = Arc::clone(self.store.view().alarms());
+        let raise = !alarms.contains(self.alarm());
+        let is_due = if raise {
+            *refused_bytes = 0;
+            // One quota alarm stops all writes. A second could land after the operator's disarm.
+            let is_redundant = alarms.any(AlarmKind::NoSpace) && !self.disk_is_full();
+            // Its log takes ever more room until it has healed, and the others can do without it.
+            let is_healing = raft.integrity().is_quarantined();
+            if !self.is_over() || is_redundant || is_healing {
+                return;
+            }
+            self.measure().await;
+            self.is_over()
+        } else {
+            !self.needs_alarm() && self.fits(*refused_bytes)
+        };
+        if is_due && let Err(error) = self.set_alarm(raise, proposer).await {
+            tracing::debug!(%error, raise, "NOSPACE alarm not changed; the next check retries");
         }
-        // Its log takes ever more room until it has healed, and the others can do without it.
-        if raise && raft.integrity().is_quarantined() {
-            return;
-        }
+    }
+
+    fn alarm(&self) -> Alarm {
+        Alarm { member: self.options.member, kind: AlarmKind::NoSpace }
+    }
+
+    async fn set_alarm(&self, raise: bool, proposer: &Proposer) -> Result<(), ProposeError> {
         let (used, quota) = (self.used(), self.options.quota);
         let free = self.disk_free();
-        if propose(proposer, AlarmCommand { raise, alarm }).await {
-            if raise {
-                tracing::warn!(
-                    used,
-                    ?quota,
-                    disk_free = free,
-                    "alarm NOSPACE: no more data until there is room again; compact, delete, or raise the quota"
-                );
-            } else {
-                tracing::info!(
-                    used,
-                    ?quota,
-                    disk_free = free,
-                    "there is room again: alarm NOSPACE is over"
-                );
-            }
+        propose(proposer, AlarmCommand { raise, alarm: self.alarm() }).await?;
+        if raise {
+            tracing::warn!(
+                used,
+                ?quota,
+                disk_free = free,
+                "alarm NOSPACE: no more data until there is room again; compact, delete, or raise the quota"
+            );
+        } else {
+            tracing::info!(
+                used,
+                ?quota,
+                disk_free = free,
+                "there is room again: alarm NOSPACE is over"
+            );
         }
+        Ok(())
     }
 
     /// Whether the next request may not fit: within a hundredth of the quota, which is more than
@@ -239,7 +316,7 @@ impl Space {
         let members: Vec<_> = raft.members().into_iter().map(|row| row.id.0).collect();
         for alarm in alarms.iter().filter(|alarm| alarm.kind == AlarmKind::NoSpace) {
             if !members.contains(&alarm.member)
-                && propose(proposer, AlarmCommand { raise: false, alarm }).await
+                && propose(proposer, AlarmCommand { raise: false, alarm }).await.is_ok()
             {
                 tracing::info!(member = alarm.member, "alarm of a member that is gone cleared");
             }
@@ -258,14 +335,8 @@ impl Space {
     }
 }
 
-/// As the node itself. Whether it came about; if not, the next look tries again.
-async fn propose(proposer: &Proposer, command: AlarmCommand) -> bool {
+/// Proposes as the node itself, whose alarm commands apply never rejects.
+async fn propose(proposer: &Proposer, command: AlarmCommand) -> Result<(), ProposeError> {
     let command = Command::Alarm(command).on_behalf_of(Caller::Node);
-    match proposer.propose(command, COMMAND_BYTES).await {
-        Ok(proposal) => proposal.outcome.is_ok(),
-        Err(error) => {
-            tracing::debug!(%error, "an alarm could not be raised or cleared yet");
-            false
-        }
-    }
+    proposer.propose(command, COMMAND_BYTES).await.map(drop)
 }

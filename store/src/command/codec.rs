@@ -91,6 +91,15 @@ pub fn encode_to<'a>(out: &mut BytesMut, commands: impl ExactSizeIterator<Item =
     *out = writer.out;
 }
 
+/// The exact number of bytes that a command adds to a batch. Copies no keys or values.
+#[must_use]
+pub fn encoded_len(command: &Command) -> usize {
+    let mut writer = Writer { out: ByteCount(0) };
+    writer.command(command);
+    writer.length(writer.out.0);
+    writer.out.0
+}
+
 /// The batch in `bytes`; keys and values are slices of it.
 ///
 /// # Errors
@@ -116,13 +125,32 @@ const fn flag(on: bool, flag: u8) -> u8 {
     if on { flag } else { 0 }
 }
 
-struct Writer {
-    out: BytesMut,
+/// The destination of encoded bytes.
+trait Sink {
+    fn append(&mut self, bytes: &[u8]);
 }
 
-impl Writer {
+impl Sink for BytesMut {
+    fn append(&mut self, bytes: &[u8]) {
+        self.extend_from_slice(bytes);
+    }
+}
+
+struct ByteCount(usize);
+
+impl Sink for ByteCount {
+    fn append(&mut self, bytes: &[u8]) {
+        self.0 += bytes.len();
+    }
+}
+
+struct Writer<S> {
+    out: S,
+}
+
+impl<S: Sink> Writer<S> {
     fn byte(&mut self, byte: u8) {
-        self.out.extend_from_slice(&[byte]);
+        self.out.append(&[byte]);
     }
 
     #[expect(clippy::cast_possible_truncation, reason = "only the seven low bits are kept")]
@@ -148,7 +176,7 @@ impl Writer {
 
     fn bytes(&mut self, bytes: &[u8]) {
         self.length(bytes.len());
-        self.out.extend_from_slice(bytes);
+        self.out.append(bytes);
     }
 
     fn command(&mut self, command: &Command) {

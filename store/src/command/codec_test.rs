@@ -177,3 +177,11 @@ fn nesting_and_lengths_are_bounded() {
     let newer = Bytes::from_static(&[VERSION + 1, 0]);
     assert_eq!(decode(&newer), Err(DecodeError::Version(2)));
 }
+
+#[test]
+fn encoded_len_is_exact() {
+    let large = Put { key: b("k"), value: vec![0; 20_000].into(), ..Put::default() };
+    for command in everything().into_iter().chain([Command::Put(large)]) {
+        assert_eq!(encode(&[]).len() + encoded_len(&command), encode(&[command]).len());
+    }
+}

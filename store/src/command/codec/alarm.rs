@@ -7,11 +7,11 @@
 use crate::alarm::{Alarm, AlarmKind};
 use crate::command::AlarmCommand;
 
-use super::{DecodeError, Reader, TAG_ALARM, Writer, flag};
+use super::{DecodeError, Reader, Sink, TAG_ALARM, Writer, flag};
 
 const RAISE: u8 = 1;
 
-impl Writer {
+impl<S: Sink> Writer<S> {
     pub(super) fn alarm(&mut self, command: AlarmCommand) {
         self.byte(TAG_ALARM);
         self.byte(flag(command.raise, RAISE));

@@ -11,14 +11,14 @@ use bytes::Bytes;
 use crate::auth::{Caller, Permission, PermissionKind};
 use crate::command::{AuthCommand, OnBehalf};
 
-use super::{DecodeError, Reader, TAG_AUTH, TAG_ON_BEHALF, Writer, flag};
+use super::{DecodeError, Reader, Sink, TAG_AUTH, TAG_ON_BEHALF, Writer, flag};
 
 const NODE: u8 = 0;
 const USER: u8 = 1;
 
 const NO_PASSWORD: u8 = 1;
 
-impl Writer {
+impl<S: Sink> Writer<S> {
     pub(super) fn on_behalf(&mut self, on_behalf: &OnBehalf) {
         let OnBehalf { caller, command } = on_behalf;
         self.byte(TAG_ON_BEHALF);

@@ -11,12 +11,13 @@ use crate::command::{Expiry, LeaseCheckpoint, LeaseGrant, LeaseRevoke, Remaining
 use crate::types::{LeaseId, LogIndex, Term};
 
 use super::{
-    DecodeError, Reader, TAG_LEASE_CHECKPOINT, TAG_LEASE_GRANT, TAG_LEASE_REVOKE, Writer, flag,
+    DecodeError, Reader, Sink, TAG_LEASE_CHECKPOINT, TAG_LEASE_GRANT, TAG_LEASE_REVOKE, Writer,
+    flag,
 };
 
 const EXPIRED: u8 = 1;
 
-impl Writer {
+impl<S: Sink> Writer<S> {
     pub(super) fn lease_grant(&mut self, grant: &LeaseGrant) {
         self.byte(TAG_LEASE_GRANT);
         self.signed(grant.id.0);

@@ -27,6 +27,10 @@ pub struct RocksEngine {
     db: Arc<Db>,
     without_log: WriteOptions,
     deleted_floor: DeletedFloor,
+    /// Bytes written to the `log` column family since the database was opened.
+    log_written: AtomicU64,
+    /// The value of `log_written` before the last completed [`Engine::flush`].
+    log_flushed: AtomicU64,
 }
 
 /// The database with its column families at hand.
@@ -76,6 +80,8 @@ impl RocksEngine {
             db: Arc::new(Db { inner, stale_steps: AtomicU64::new(0), damage: OnceLock::new() }),
             without_log,
             deleted_floor,
+            log_written: AtomicU64::new(0),
+            log_flushed: AtomicU64::new(0),
         })
     }
 
@@ -92,7 +98,11 @@ impl Engine for RocksEngine {
         // Each record has a little of its own around key and value.
         let room = batch.bytes() + batch.len() * 16;
         let mut native = rocksdb::WriteBatch::with_capacity_bytes(room);
+        let mut log_bytes = 0;
         for write in batch.iter() {
+            if let (Table::Log, Effect::Put(value)) = (write.table, &write.effect) {
+                log_bytes += write.key.len() + value.len();
+            }
             let family = families[write.table as usize];
             match write.effect {
                 Effect::Put(value) => native.put_cf(family, write.key, value),
@@ -100,7 +110,9 @@ impl Engine for RocksEngine {
                 Effect::DeleteUpTo(end) => native.delete_range_cf(family, write.key, end),
             }
         }
-        self.db.inner.write_opt(native, &self.without_log).map_err(self.db.failed("writing"))
+        self.db.inner.write_opt(native, &self.without_log).map_err(self.db.failed("writing"))?;
+        self.log_written.fetch_add(log_bytes as u64, Ordering::Release);
+        Ok(())
     }
 
     fn get_with(
@@ -141,7 +153,10 @@ impl Engine for RocksEngine {
         let families = Table::ALL.map(|table| self.db.family(table));
         let mut options = FlushOptions::default();
         options.set_wait(true);
-        self.db.inner.flush_cfs_opt(&families, &options).map_err(self.db.failed("flushing"))
+        let written = self.log_written.load(Ordering::Acquire);
+        self.db.inner.flush_cfs_opt(&families, &options).map_err(self.db.failed("flushing"))?;
+        self.log_flushed.fetch_max(written, Ordering::Release);
+        Ok(())
     }
 
     fn checkpoint(&self, dir: &Path) -> Result<(), Error> {
@@ -172,7 +187,10 @@ impl Engine for RocksEngine {
         let range = rocksdb::Range::new(&first, &last);
         let flushed = self.db.inner.get_approximate_sizes_cf(family, &[range]);
         let memtables = self.int_property(Table::Log, properties::CUR_SIZE_ALL_MEM_TABLES)?;
-        Ok(flushed.into_iter().sum::<u64>() + memtables)
+        // RocksDB reports memtables in arena blocks of 1 MiB, which alone exceed a small quota.
+        let written_before_flush = self.log_flushed.load(Ordering::Acquire);
+        let unflushed_max = self.log_written.load(Ordering::Acquire) - written_before_flush;
+        Ok(flushed.into_iter().sum::<u64>() + memtables.min(unflushed_max))
     }
 
     fn set_deleted_floor(&self, revision: Revision) {
