@@ -8,6 +8,7 @@ mod metrics;
 mod page;
 mod slow;
 mod status;
+mod views;
 
 use crate::{common, room};
 use common::{Cluster, HttpResponse, Kind, START_BOUND, Server, free_port, http_request, poll};

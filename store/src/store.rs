@@ -2,7 +2,8 @@
 //! depends on.
 
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use bytes::Bytes;
@@ -36,9 +37,19 @@ pub struct Store {
 pub(crate) struct Shared {
     source: ArcSwap<Source>,
     view: ArcSwap<View>,
+    /// Oldest first.
+    superseded: Mutex<Vec<Superseded>>,
     events: EventLog,
     points: Mutex<Points>,
     metrics: Arc<Metrics>,
+}
+
+/// A view that a reader still held when a newer one was published.
+#[derive(Debug)]
+struct Superseded {
+    view: Weak<View>,
+    /// When [`Store::oldest_view_age`] first saw it.
+    since: Option<Duration>,
 }
 
 /// What is read when a store begins, before anything is applied to it.
@@ -146,6 +157,7 @@ impl Store {
             source: ArcSwap::from_pointee(source),
             events: EventLog::new(options.event_log_bytes, view.revision()),
             view: ArcSwap::from_pointee(view),
+            superseded: Mutex::default(),
             points,
             metrics,
         });
@@ -172,6 +184,19 @@ impl Store {
     #[must_use]
     pub fn view(&self) -> Arc<View> {
         self.shared.view()
+    }
+
+    /// How long the oldest open view has been superseded, or zero if no such view is open. A
+    /// superseded view keeps compaction from freeing disk space.
+    ///
+    /// The store has no clock: a view's age counts from the first call that sees it. Call this
+    /// periodically, with `now` from one monotonic clock.
+    #[must_use]
+    pub fn oldest_view_age(&self, now: Duration) -> Duration {
+        let mut superseded = self.shared.superseded.lock();
+        superseded.retain(|held| held.view.strong_count() > 0);
+        let oldest = superseded.iter_mut().map(|held| *held.since.get_or_insert(now)).min();
+        now.saturating_sub(oldest.unwrap_or(now))
     }
 
     /// The newest events. They are published after the view that they led to.
@@ -298,10 +323,21 @@ impl Shared {
         self.view.load_full()
     }
 
+    fn set_view(&self, view: Arc<View>) {
+        let old = self.view.swap(view);
+        if Arc::strong_count(&old) > 1 {
+            let mut superseded = self.superseded.lock();
+            if superseded.len() == superseded.capacity() {
+                superseded.retain(|held| held.view.strong_count() > 0);
+            }
+            superseded.push(Superseded { view: Arc::downgrade(&old), since: None });
+        }
+    }
+
     /// Shows a view, and then what led to it: whoever sees events can read what they led to.
     pub(crate) fn publish(&self, view: Arc<View>, events: Option<Fresh>, entry_bytes: usize) {
         let revision = view.revision();
-        self.view.store(view);
+        self.set_view(view);
         match events {
             Some(events) => self.events.append(events, revision, entry_bytes),
             // The revision jumped. The event log holds no gaps, so watchers read the table.
@@ -326,7 +362,7 @@ impl Shared {
         self.source.store(Arc::new(source));
         *self.points.lock() = Points::of(state);
         let revision = view.revision();
-        self.view.store(Arc::new(view));
+        self.set_view(Arc::new(view));
         self.events.restart(revision);
     }
 

@@ -2,9 +2,11 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use keelson_store::Store;
 
+use super::leases::since_boot;
 use super::status::{Sources, alarm_word};
 use crate::cli::ETCD_VERSION;
 use crate::config::feature_gates;
@@ -15,11 +17,15 @@ use crate::observe::status::Status;
 use crate::peer::Traffic;
 use crate::raft::FEATURE_LEVEL;
 
+/// The resolution of the oldest read view's age.
+const VIEW_SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
+
 /// Has `metrics` follow the node.
 pub(super) fn follow(metrics: &Metrics, sources: Arc<Sources>, traffic: Traffic, log: Log) {
     metrics.server.identify(sources.identity.member_id.0, ETCD_VERSION);
     metrics.server.quota_backend_bytes.set(sources.quota_bytes);
     metrics.server.set_features(feature_gates());
+    tokio::spawn(sample_view_age(sources.store.clone(), metrics.oldest_view_age.clone()));
     metrics.on_render(move |metrics| {
         if let Some(version) = sources.raft.agreed().version {
             metrics.server.set_cluster_version(&version.short());
@@ -41,6 +47,14 @@ pub(super) fn follow(metrics: &Metrics, sources: Arc<Sources>, traffic: Traffic,
         counted(metrics, &sources.store);
         integrity(metrics, sources.raft.integrity());
     });
+}
+
+/// Runs on a timer, so that the age does not depend on how often metrics are scraped.
+async fn sample_view_age(store: Store, age: prometheus::Gauge) {
+    loop {
+        age.set(store.oldest_view_age(since_boot()).as_secs_f64());
+        tokio::time::sleep(VIEW_SAMPLE_INTERVAL).await;
+    }
 }
 
 /// A count as a gauge has it.

@@ -137,6 +137,7 @@ keelson_integrity_quarantined gauge -
 keelson_integrity_scrubbed_bytes_total counter -
 keelson_leases gauge -
 keelson_log_lines_dropped_total counter -
+keelson_oldest_read_view_age_seconds gauge -
 keelson_peer_lag_entries gauge To
 keelson_queue_bytes gauge -
 keelson_queue_commands gauge -

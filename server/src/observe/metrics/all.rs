@@ -3,7 +3,7 @@
 use std::fmt;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use prometheus::{IntCounter, Registry, TextEncoder};
+use prometheus::{Gauge, IntCounter, Registry, TextEncoder};
 
 use super::disk::DiskMetrics;
 use super::families::Families;
@@ -47,6 +47,8 @@ pub struct Metrics {
     pub(crate) uncompared: IntCounter,
     /// Feature levels, by kind.
     pub(crate) feature_level: prometheus::IntGaugeVec,
+    /// Seconds since the oldest open read view was superseded.
+    pub(crate) oldest_view_age: Gauge,
     process: ProcessMetrics,
     _idle: IdleMetrics,
     registry: Registry,
@@ -84,6 +86,10 @@ impl Metrics {
                 "keelson_feature_level",
                 "feature level supported by this binary, available on all members, or required by the data",
                 &["kind"],
+            ),
+            oldest_view_age: families.real_gauge(
+                "keelson_oldest_read_view_age_seconds",
+                "seconds since a write superseded the oldest open read view; 0 if there is none",
             ),
             process: ProcessMetrics::new(&families),
             _idle: IdleMetrics::new(&families),
