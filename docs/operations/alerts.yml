@@ -11,6 +11,15 @@ groups:
         annotations:
           summary: A member does not answer
           description: "{{ $labels.instance }} of {{ $labels.job }} has not been scraped for a minute."
+      - alert: KeelsonAllMembersDown
+        # The second part covers targets that service discovery has dropped.
+        expr: max by (job) (up{job=~".*(etcd|keelson).*"}) == 0 or on () absent(etcd_server_has_leader)
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: All members are down
+          description: 'Prometheus has not scraped any member of {{ or $labels.job "any cluster" }} for 1 minute.'
       - alert: KeelsonNoQuorum
         expr: sum by (job) (etcd_server_has_leader) < (count by (job) (etcd_server_id) + 1) / 2
         for: 1m
@@ -60,7 +69,8 @@ groups:
           summary: A member does not catch up
           description: "{{ $labels.instance }} has needed a snapshot for half an hour, and refuses writes."
       - alert: KeelsonPeerUnreachable
-        expr: etcd_network_known_peers unless on (instance, Remote) (etcd_network_active_peers == 1)
+        # A removed member keeps its series, with the value 0.
+        expr: (etcd_network_known_peers == 1) unless on (instance, Remote) (etcd_network_active_peers == 1)
         for: 5m
         labels:
           severity: warning
@@ -224,6 +234,14 @@ groups:
         annotations:
           summary: Old revisions are not removed
           description: "At {{ $labels.instance }} {{ $value }} compacted revisions wait to be removed."
+      - alert: KeelsonOldReadView
+        expr: keelson_oldest_read_view_age_seconds > 900
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: An old read view keeps compaction from freeing disk space
+          description: "{{ $labels.instance }} has held a read view for {{ $value | humanizeDuration }}. Look for a slow snapshot or range client."
   - name: keelson-process
     rules:
       - alert: KeelsonDescriptors

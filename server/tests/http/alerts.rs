@@ -1,6 +1,7 @@
 //! The alerts that are shipped name metrics that there are.
 
 use std::collections::BTreeSet;
+use std::process::Command;
 
 use serde_yaml_ng::Value;
 
@@ -70,4 +71,19 @@ fn all_of_our_own_metrics_are_explained() {
             family.name
         );
     }
+}
+
+#[test]
+fn alerts_pass_their_promtool_tests() {
+    let run = |command: &mut Command| {
+        let output = command.output().unwrap();
+        let stdout = String::from_utf8(output.stdout).unwrap();
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.success(), "{command:?} failed:\n{stdout}{stderr}");
+        stdout
+    };
+    let server = env!("CARGO_MANIFEST_DIR");
+    let promtool = run(&mut Command::new(format!("{server}/../.ci/fetch-promtool")));
+    let tests = format!("{server}/tests/http/alerts_test.yml");
+    run(Command::new(promtool.trim_end()).args(["test", "rules", &tests]));
 }
