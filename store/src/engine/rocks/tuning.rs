@@ -1,8 +1,8 @@
 //! How RocksDB is set up, and why. Figures are from runs of this layout on two cores.
 
 use rocksdb::{
-    BlockBasedOptions, Cache, ColumnFamilyDescriptor, DBCompressionType, DataBlockIndexType,
-    Options, WriteBufferManager,
+    BlockBasedIndexType, BlockBasedOptions, Cache, ColumnFamilyDescriptor, DBCompressionType,
+    DataBlockIndexType, LruCacheOptions, Options, WriteBufferManager,
 };
 
 use crate::schema::Table;
@@ -40,12 +40,22 @@ pub(super) fn configure(
     deleted_floor: &DeletedFloor,
 ) -> (Options, Vec<ColumnFamilyDescriptor>) {
     let memtables = options.memtable_bytes.max(MIB);
-    let cache = Cache::new_lru_cache(options.block_cache_bytes.max(MIB));
+    let cache = block_cache(options.block_cache_bytes.max(MIB));
     let families = Table::ALL.map(|table| {
         let family = family(table, memtables, &cache, deleted_floor);
         ColumnFamilyDescriptor::new(table.name(), family)
     });
     (database(memtables), Vec::from(families))
+}
+
+/// A block that is larger than its shard is read from disk for every lookup. RocksDB's default shards
+/// have as little as 512 KiB, and SST files of earlier releases have filter blocks of several MiB.
+fn block_cache(bytes: usize) -> Cache {
+    let shards = (bytes / (8 * MIB)).clamp(1, 64);
+    let mut options = LruCacheOptions::default();
+    options.set_capacity(bytes);
+    options.set_num_shard_bits(shards.ilog2().cast_signed());
+    Cache::new_lru_cache_opts(&options)
 }
 
 fn database(memtables: usize) -> Options {
@@ -104,11 +114,18 @@ fn family(table: Table, memtables: usize, cache: &Cache, floor: &DeletedFloor) -
     blocks.set_block_cache(cache);
     blocks.set_cache_index_and_filter_blocks(true);
     blocks.set_pin_l0_filter_and_index_blocks_in_cache(true);
+    // With partitions, a cache miss reads 4 KiB instead of a file's whole index or filter.
+    blocks.set_index_type(BlockBasedIndexType::TwoLevelIndexSearch);
+    blocks.set_partition_filters(true);
+    blocks.set_pin_top_level_index_and_filter(true);
     blocks.set_format_version(6);
     // 16 KB keeps a range at 0.27 µs a row (4 KB: 0.45); point reads are a tenth dearer for it.
     blocks.set_block_size(16 * KIB);
     match table {
         Table::Current => {
+            // Under random inserts, compactions write less than with the default of 10. The upper
+            // levels take up to 25 % of the last level's size instead of 11 %.
+            family.set_max_bytes_for_level_multiplier(5.0);
             // New keys are looked up in vain: 0.8 µs with the filter.
             blocks.set_bloom_filter(10.0, false);
             // A fifth off a Get.
@@ -123,7 +140,11 @@ fn family(table: Table, memtables: usize, cache: &Cache, floor: &DeletedFloor) -
             // ever left, 0.4 µs each, even in files that have settled.
             family.add_compact_on_deletion_collector_factory(1000, 500, 0.5);
         }
-        Table::Log => {}
+        Table::Log => {
+            // Its files do not overlap. Compressed on leaving level 0, they are rewritten only once.
+            compression[1] = DBCompressionType::Lz4;
+            family.set_compression_per_level(&compression);
+        }
         Table::Deleted => family.set_compaction_filter_factory(floor.clone()),
         // Its memtable stays as large as the others': it gets a record a batch, and whichever
         // memtable fills first flushes all.
@@ -131,4 +152,44 @@ fn family(table: Table, memtables: usize, cache: &Cache, floor: &DeletedFloor) -
     }
     family.set_block_based_table_factory(&blocks);
     family
+}
+
+#[cfg(test)]
+mod tests {
+    use rocksdb::perf::{PerfContext, PerfMetric, PerfStatsLevel, set_perf_stats};
+
+    use super::*;
+    use crate::engine::{Engine, RocksEngine, WriteBatch};
+
+    /// Every insert looks up its key first.
+    #[test]
+    fn a_missing_key_costs_little_when_the_filters_exceed_the_cache() {
+        // One SST file with 1.25 MB of filter.
+        const KEYS: u32 = 1_000_000;
+        const LOOKUPS: u32 = 1000;
+        let dir = tempfile::tempdir().unwrap();
+        let options = RocksOptions { block_cache_bytes: MIB, ..RocksOptions::default() };
+        let engine = RocksEngine::open(dir.path(), &options).unwrap();
+        let mut batch = WriteBatch::default();
+        for number in 0..KEYS {
+            batch.put(Table::Current, &(2 * number).to_be_bytes(), b"");
+        }
+        engine.write(&batch).unwrap();
+        engine.flush().unwrap();
+        let family = engine.db.family(Table::Current);
+        engine.db.inner.compact_range_cf(family, None::<&[u8]>, None::<&[u8]>);
+        // A file that was opened in level 0 keeps its filter pinned until it is closed.
+        drop(engine);
+        let engine = RocksEngine::open(dir.path(), &options).unwrap();
+
+        set_perf_stats(PerfStatsLevel::EnableCount);
+        let mut counters = PerfContext::default();
+        counters.reset();
+        for number in 0..LOOKUPS {
+            let key = 2 * (number * 618_033 % KEYS) + 1;
+            assert!(!engine.get_with(Table::Current, &key.to_be_bytes(), &mut |_| {}).unwrap());
+        }
+        let bytes = counters.metric(PerfMetric::BlockReadByte) / u64::from(LOOKUPS);
+        assert!((1..8192).contains(&bytes), "{bytes} bytes read per lookup");
+    }
 }
