@@ -12,7 +12,7 @@ use crate::null::Null;
 use crate::output::{progress, result};
 use crate::report::Report;
 use crate::workload::{KeySpace, Kind, Workload};
-use crate::{children, large, lease, paired, queue, watch};
+use crate::{children, growth, large, lease, paired, queue, watch};
 
 const EXAMPLES: &str = "\
 Examples:
@@ -33,6 +33,9 @@ Examples:
 
   A node with a million keys: crash, restart, wide reads:
     keelson-bench large --keelson target/release/keelson --etcd /usr/bin/etcd
+
+  Ten rounds of a million new keys; fails if the last runs below 70 % of the first one's rate:
+    keelson-bench growth --keelson target/release/keelson --min-percent 70
 
   Many watchers, watchers among many keys, watchers that are stuck or behind:
     keelson-bench watch --keelson target/release/keelson --etcd /usr/bin/etcd
@@ -58,6 +61,8 @@ enum Command {
     Fill(FillOptions),
     /// Compare nodes with many keys: restart after a crash, wide reads, memory
     Large(large::Options),
+    /// Measure how the insert rate changes as the store grows
+    Growth(growth::Options),
     /// Compare look-ups at the head of a moving queue
     Queue(queue::Options),
     /// Compare what watching costs
@@ -150,6 +155,7 @@ impl Cli {
             Command::Paired(options) => paired::run(&options),
             Command::Fill(options) => run_fill(&options),
             Command::Large(options) => large::run(&options),
+            Command::Growth(options) => growth::run(&options),
             Command::Queue(options) => queue::run(&options),
             Command::Watch(options) => watch::run(&options),
             Command::Lease(options) => lease::run(&options),

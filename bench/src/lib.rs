@@ -25,6 +25,7 @@ mod figures;
 pub mod ratio;
 
 pub mod fill;
+pub mod growth;
 pub mod large;
 pub mod lease;
 pub mod paired;
