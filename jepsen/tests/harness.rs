@@ -51,23 +51,39 @@ fn kinds(report: &serde_json::Value) -> Vec<String> {
     kinds
 }
 
+/// Adds rounds until each count that `round` returns sums to more than its entry in `wanted`. A slow
+/// machine takes longer and checks no less. Every round must pass its own assertions.
+fn run_until<const N: usize>(wanted: [u64; N], round: impl Fn() -> [u64; N]) {
+    const ROUNDS_MAX: usize = 4;
+    let mut totals = [0; N];
+    for _ in 0..ROUNDS_MAX {
+        totals.iter_mut().zip(round()).for_each(|(total, count)| *total += count);
+        if totals.iter().zip(wanted).all(|(total, wanted)| *total > wanted) {
+            return;
+        }
+    }
+    panic!("{ROUNDS_MAX} rounds checked {totals:?} operations; more than {wanted:?} are required");
+}
+
 #[test]
 fn a_single_node_survives_kills() {
-    let out = tempfile::tempdir().unwrap();
-    let program = keelson();
-    let flags = ["run", "--subject", "keelson", "--nodes", "1", "--network", "loopback"];
-    let rest = ["--mix", "kill", "--round", "8s", "--seed", "1", "-w", "json", "--binary"];
-    let arguments = [&flags[..], &rest, &[program.to_str().unwrap()]].concat();
-    let (report, code) = report(&run(&arguments, out.path()));
-    assert_eq!((kinds(&report), code), (Vec::new(), 0), "{report:#}");
-    let round = &report["rounds"][0];
-    assert!(round["faults"].as_u64().unwrap() >= 2, "{round:#}");
-    assert!(round["ops"]["ok"].as_u64().unwrap() > 50, "{round:#}");
-    for verdict in round["verdicts"].as_array().unwrap() {
-        assert!(verdict["undecided"].is_null() && verdict["examined"] != 0, "{verdict:#}");
-    }
-    let left: Vec<_> = out.path().read_dir().unwrap().collect();
-    assert!(left.is_empty(), "a clean run leaves {left:?}");
+    run_until([500], || {
+        let out = tempfile::tempdir().unwrap();
+        let program = keelson();
+        let flags = ["run", "--subject", "keelson", "--nodes", "1", "--network", "loopback"];
+        let rest = ["--mix", "kill", "--round", "8s", "--seed", "1", "-w", "json", "--binary"];
+        let arguments = [&flags[..], &rest, &[program.to_str().unwrap()]].concat();
+        let (report, code) = report(&run(&arguments, out.path()));
+        assert_eq!((kinds(&report), code), (Vec::new(), 0), "{report:#}");
+        let round = &report["rounds"][0];
+        assert!(round["faults"].as_u64().unwrap() >= 2, "{round:#}");
+        for verdict in round["verdicts"].as_array().unwrap() {
+            assert!(verdict["undecided"].is_null() && verdict["examined"] != 0, "{verdict:#}");
+        }
+        let left: Vec<_> = out.path().read_dir().unwrap().collect();
+        assert!(left.is_empty(), "a clean run leaves {left:?}");
+        [round["ops"]["ok"].as_u64().unwrap()]
+    });
 }
 
 #[test]
@@ -111,31 +127,36 @@ fn examined(report: &serde_json::Value, checker: &str) -> (u64, String) {
 
 #[test]
 fn watchers_are_told_everything_while_members_die() {
-    let out = tempfile::tempdir().unwrap();
-    let flags = ["run", "--nodes", "3", "--network", "loopback", "--workload", "register,watch"];
-    let rest = ["--mix", "kill", "--rate", "300", "--round", "7s", "--seed", "5", "-w", "json"];
-    let program = keelson();
-    let binary = ["--binary", program.to_str().unwrap()];
-    let (report, code) = report(&run(&[&flags[..], &rest, &binary].concat(), out.path()));
-    assert_eq!((kinds(&report), code), (Vec::new(), 0), "{report:#}");
-    // Five watchers of some hundred revisions; fewer where disks are slow.
-    let (told, _) = examined(&report, "watch");
-    assert!(told > 300, "{told} events show little");
+    // Five watchers of some hundred revisions.
+    run_until([1000], || {
+        let out = tempfile::tempdir().unwrap();
+        let flags =
+            ["run", "--nodes", "3", "--network", "loopback", "--workload", "register,watch"];
+        let rest = ["--mix", "kill", "--rate", "300", "--round", "7s", "--seed", "5", "-w", "json"];
+        let program = keelson();
+        let binary = ["--binary", program.to_str().unwrap()];
+        let (report, code) = report(&run(&[&flags[..], &rest, &binary].concat(), out.path()));
+        assert_eq!((kinds(&report), code), (Vec::new(), 0), "{report:#}");
+        [examined(&report, "watch").0]
+    });
 }
 
 #[test]
 fn locks_with_tokens_lose_nothing_and_leases_have_their_time() {
-    let out = tempfile::tempdir().unwrap();
-    let flags = ["run", "--nodes", "3", "--network", "loopback", "--workload", "lock,lease"];
-    let rest = ["--mix", "kill-leader", "--round", "8s", "--seed", "5", "-w", "json"];
-    let program = keelson();
-    let binary = ["--binary", program.to_str().unwrap()];
-    let (report, code) = report(&run(&[&flags[..], &rest, &binary].concat(), out.path()));
-    assert_eq!((kinds(&report), code), (Vec::new(), 0), "{report:#}");
-    let (sections, note) = examined(&report, "lock");
-    assert!(sections > 5 && note.contains("updates lost"), "{sections} {note}");
-    let (looks, note) = examined(&report, "lease");
-    assert!(looks > 5 && note.contains("were seen to go"), "{looks} {note}");
+    run_until([20, 20], || {
+        let out = tempfile::tempdir().unwrap();
+        let flags = ["run", "--nodes", "3", "--network", "loopback", "--workload", "lock,lease"];
+        let rest = ["--mix", "kill-leader", "--round", "8s", "--seed", "5", "-w", "json"];
+        let program = keelson();
+        let binary = ["--binary", program.to_str().unwrap()];
+        let (report, code) = report(&run(&[&flags[..], &rest, &binary].concat(), out.path()));
+        assert_eq!((kinds(&report), code), (Vec::new(), 0), "{report:#}");
+        let (sections, note) = examined(&report, "lock");
+        assert!(note.contains("updates lost"), "{sections} {note}");
+        let (looks, note) = examined(&report, "lease");
+        assert!(note.contains("were seen to go"), "{looks} {note}");
+        [sections, looks]
+    });
 }
 
 #[test]

@@ -3,11 +3,8 @@
 use super::calm;
 use super::common::{Cluster, CtlOutput, START_BOUND, STEADY, etcdctl_on, poll};
 
-/// It waits for 2 s for a connection, and for 5 s for an answer, unless it is told otherwise.
-const PATIENT: [&str; 2] = ["--dial-timeout=60s", "--command-timeout=60s"];
-
 fn ctl(endpoints: &str, line: &str) -> CtlOutput {
-    let args: Vec<_> = PATIENT.into_iter().chain(line.split(' ')).map(str::to_owned).collect();
+    let args: Vec<_> = line.split(' ').map(str::to_owned).collect();
     etcdctl_on(endpoints, &args)
 }
 

@@ -8,7 +8,7 @@ use tonic::Code;
 use super::busy;
 use super::checker::Checker;
 use super::common::requests::{all, delete, get};
-use super::common::{Cluster, Reply, Request, Rng, Server, insist, send, setting, status, within};
+use super::common::{Cluster, Reply, Request, Rng, Server, send, setting, status, within};
 use super::history::History;
 use super::kill::{ENOUGH, acknowledged, check, work};
 use super::load::Load;
@@ -17,7 +17,7 @@ use super::load::Load;
 const ROUNDS: u64 = 4;
 
 /// A request waits for a quorum for 5 s and two election timeouts.
-const REQUEST_BOUND: Duration = Duration::from_secs(40);
+const REQUEST_BOUND: Duration = Duration::from_secs(20);
 
 /// Who dies in a round, seen from the leader.
 fn dying(round: u64) -> &'static [usize] {
@@ -50,7 +50,9 @@ async fn two_of_five_may_die_at_any_moment() {
         // The three that are left serve whoever asks them.
         let left = (0..5).find(|number| !dying.contains(number)).unwrap();
         let client = cluster.servers[left].client().await;
-        insist(&client, &Request::Range(get("key-00"))).await.unwrap();
+        within(REQUEST_BOUND, "a read", send(&client, &Request::Range(get("key-00"))))
+            .await
+            .unwrap();
         dying.iter().for_each(|number| cluster.servers[*number].spawn());
         dying.iter().for_each(|number| cluster.servers[*number].wait_ready());
         work(&mut rng).await;
@@ -74,8 +76,8 @@ async fn two_that_are_left_promise_nothing_and_come_back() {
     // The leader and a follower are left; a follower must not mislead either.
     cluster.servers.rotate_left(leader);
     let load = Load::start_on(&cluster.servers, rng.next(), 0).await;
-    load.about_to_die();
     load.does(100).await;
+    load.about_to_die();
     cluster.servers[2..].iter_mut().for_each(Server::kill);
     load.stop();
     let ops = load.join().await;

@@ -16,14 +16,14 @@ use super::common::{
 };
 
 /// A request waits for a quorum for 5 s and two election timeouts, 11 s at the most here.
-const REQUEST_BOUND: Duration = Duration::from_secs(40);
+const REQUEST_BOUND: Duration = Duration::from_secs(20);
 
 #[tokio::test]
 async fn a_minority_refuses_what_it_cannot_know() {
     let _calm = calm().await;
     let mut cluster = Cluster::start(3);
     let client = cluster.servers[0].client().await;
-    insist(&client, &Request::Put(put("k", "v"))).await.unwrap();
+    send(&client, &Request::Put(put("k", "v"))).await.unwrap();
     // Member 0 stays, be it the leader or not.
     cluster.servers[1].kill();
     cluster.servers[2].kill();
@@ -54,7 +54,7 @@ async fn a_minority_refuses_what_it_cannot_know() {
     assert_eq!(found.kvs[0].value, "v");
 
     cluster.servers[1].launch();
-    insist(&client, &Request::Put(put("k", "again"))).await.unwrap();
+    send(&client, &Request::Put(put("k", "again"))).await.unwrap();
     cluster.servers[2].launch();
     cluster.check_same_data().await;
 }
@@ -78,7 +78,7 @@ async fn a_place_in_a_queue_that_comes_too_late_is_given_back() {
     assert_eq!(answer.unwrap_err().code(), Code::Unavailable);
     other.signal(Signal::CONT);
     let put = Request::Put(put("k", "behind it"));
-    insist(&client, &put).await.unwrap();
+    within(REQUEST_BOUND, "a write", send(&client, &put)).await.unwrap();
     queued(&client, 0).await;
 }
 
@@ -100,7 +100,7 @@ async fn queued(client: &Client, count: usize) {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
-    within(START_BOUND, "the queue's length", waiting).await;
+    within(REQUEST_BOUND, "the queue's length", waiting).await;
 }
 
 /// Each of them knows that it does not hold the place, and neither knows it of the other.
@@ -145,7 +145,7 @@ async fn two_of_three_go_on() {
     let others = [(leader + 1) % 3, (leader + 2) % 3];
     let client = cluster.servers[others[0]].client().await;
     // Sent before anybody knows that the leader is gone, and maybe just in time to be lost with it.
-    insist(&client, &Request::Put(put("k", "v"))).await.unwrap();
+    within(REQUEST_BOUND, "a write", insist(&client, &Request::Put(put("k", "v")))).await.unwrap();
     assert_ne!(cluster.leader_among(&others).await, leader);
     cluster.servers[leader].launch();
     cluster.check_same_data().await;

@@ -6,7 +6,7 @@ use keelson_api::etcdserverpb::{MemberListRequest, RangeRequest};
 
 use super::calm;
 use super::common::requests::{all, get, put};
-use super::common::{Cluster, Reply, Request, http_request, insist, send, status};
+use super::common::{Cluster, Reply, Request, http_request, send, status};
 
 /// Longer than two members need to look for a third one in vain.
 const HEAD_START: Duration = Duration::from_millis(300);
@@ -23,12 +23,12 @@ async fn members_start_in_any_order_and_serve_all_clients() {
     let clients = cluster.clients().await;
     for (number, client) in clients.iter().enumerate() {
         let key = format!("key-{number}");
-        let reply = insist(client, &Request::Put(put(key.clone(), "value"))).await.unwrap();
+        let reply = send(client, &Request::Put(put(key.clone(), "value"))).await.unwrap();
         let own = status(&cluster.servers[number]).await.header.unwrap().member_id;
         assert_eq!(reply.header().member_id, own, "whoever is asked answers");
         // Linearizable everywhere at once, its own client first.
         for reader in clients.iter().skip(number).chain(clients.iter().take(number)) {
-            let Ok(Reply::Range(found)) = insist(reader, &Request::Range(get(key.clone()))).await
+            let Ok(Reply::Range(found)) = send(reader, &Request::Range(get(key.clone()))).await
             else {
                 panic!("{key} is not readable");
             };
@@ -79,7 +79,7 @@ async fn a_follower_that_was_away_catches_up() {
     let client = cluster.servers[leader].client().await;
     for n in 0..300 {
         let value = vec![b'v'; 10_000];
-        insist(&client, &Request::Put(put(format!("key-{n:03}"), value))).await.unwrap();
+        send(&client, &Request::Put(put(format!("key-{n:03}"), value))).await.unwrap();
     }
     cluster.servers[follower].launch();
     let client = cluster.servers[follower].client().await;
