@@ -6,7 +6,7 @@ use keelson_store::Store;
 use keelson_store::auth::Caller;
 use keelson_store::command::{Command, Compact};
 use keelson_store::response::Rejection;
-use keelson_store::types::Revision;
+use keelson_store::types::{Revision, SubRevision};
 
 use super::samples::{Samples, pause};
 use crate::config::AutoCompaction;
@@ -43,11 +43,23 @@ pub(crate) async fn compact_by_itself(
             tokio::time::sleep(COUNT_INTERVAL).await;
             let kept = i64::try_from(kept).unwrap_or(i64::MAX);
             if leads() {
-                let revision = store.view().revision();
-                compact(&store, &proposer, Revision(revision.0 - kept)).await;
+                let reader = store.clone();
+                let target = tokio::task::spawn_blocking(move || retention_start(&reader, kept));
+                if let Ok(Some(to)) = target.await {
+                    compact(&store, &proposer, to).await;
+                }
             }
         },
     }
+}
+
+/// The revision that leaves `kept` later ones. Returns `None` if a revision jump skipped it: fewer than
+/// `kept` revisions have been written since, so the history before the jump is still retained.
+fn retention_start(store: &Store, kept: i64) -> Option<Revision> {
+    let view = store.view();
+    let main = Some(Revision(view.revision().0 - kept)).filter(|to| to.0 > 0)?;
+    let (events, _) = view.events_within(SubRevision { main, sub: 0 }, 1, &mut |_| true).ok()?;
+    (!events.is_empty()).then_some(main)
 }
 
 async fn compact(store: &Store, proposer: &Proposer, revision: Revision) {
@@ -63,5 +75,33 @@ async fn compact(store: &Store, proposer: &Proposer, revision: Revision) {
             Err(error) => tracing::warn!(%error, "could not compact by itself"),
         },
         Err(error) => tracing::warn!(%error, "could not compact by itself, will try again"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use keelson_store::command::{Put, codec};
+    use keelson_store::engine::MemoryEngine;
+    use keelson_store::types::{LogIndex, LogPosition, Term};
+    use keelson_store::{LogEntry, Options, Payload};
+
+    use super::*;
+
+    #[test]
+    fn a_revision_jump_does_not_count_toward_the_retention() {
+        let (store, mut applier) =
+            Store::open(Arc::new(MemoryEngine::new()), Options::default()).unwrap();
+        let puts = codec::encode(&vec![Command::Put(Put { key: "k".into(), ..Put::default() }); 5]);
+        for (index, bytes) in (1..).zip([puts.clone(), Payload::REVISION_JUMP.into(), puts]) {
+            let position = LogPosition { term: Term(2_000_000), index: LogIndex(index) };
+            applier
+                .apply(&[LogEntry { position, payload: Payload::Commands(bytes), wanted: false }])
+                .unwrap();
+        }
+        assert_eq!(retention_start(&store, 3), Some(Revision(2_000_000_002)));
+        assert_eq!(retention_start(&store, 8), None);
+        assert_eq!(retention_start(&store, i64::MAX), None);
     }
 }
