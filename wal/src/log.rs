@@ -156,6 +156,12 @@ impl Wal {
         Ok((wal, recovery))
     }
 
+    /// Whether an entry with a payload of `len` bytes can ever be appended.
+    #[must_use]
+    pub fn fits_segment(&self, len: usize) -> bool {
+        len as u64 <= self.inner.shared.options.payload_len_max()
+    }
+
     /// Where the synced frames end. It never decreases, whatever is truncated or purged, so a log
     /// that opens with a lower value has lost writes.
     #[must_use]

@@ -310,6 +310,11 @@ impl Inbound {
     /// read would stop every member for good. Nothing is refused once Raft has the batch.
     async fn propose(&self, from: MemberId, batch: Bytes) -> Result<Bytes, Refused> {
         self.known(from)?;
+        if !self.log.wal.fits_segment(batch.len()) {
+            let text = "the proposal exceeds the leader's WAL segment size: give all members the same \
+                        --max-request-bytes and --keelson-wal-segment-bytes";
+            return Err(Refused::new(Refusal::Malformed, text));
+        }
         let batch = Batch(batch);
         let Proposed { id, commands, .. } = codec::decode_proposal(&batch).map_err(malformed)?;
         if id.is_none_or(|id| id.member != from) {

@@ -208,3 +208,14 @@ async fn a_large_batch_does_not_keep_the_lead_from_going() {
     drop(another);
     tokio::time::timeout(BOUND, holding).await.expect("the lead can go");
 }
+
+/// A follower may have been started with higher limits than the leader.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_forwarded_batch_larger_than_a_segment_is_refused() {
+    let three = Three::start().await;
+    let leader = three.leader(&three.ids()).await;
+    let follower = &three.others(leader.id)[0].raft;
+    let sent = follower.call(leader.id, Call::Propose, vec![0; 1 << 20].into(), BOUND);
+    let error = sent.await.unwrap_err().to_string();
+    assert!(error.contains("exceeds the leader's WAL segment size"), "{error}");
+}
