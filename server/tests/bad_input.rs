@@ -300,3 +300,19 @@ async fn the_size_of_a_request_can_be_set() {
         );
     }
 }
+
+/// Ranges and compares are larger in the Raft log than in the request.
+#[tokio::test]
+async fn the_size_limit_of_a_txn_is_that_of_its_request() {
+    use prost::Message;
+    let server = Server::start_with(Kind::Keelson, &["--max-request-bytes=20000"]);
+    let request = |value_bytes| {
+        let compares = vec![if_mod("k", CompareResult::Equal, 0); 120];
+        txn(compares, vec![op(put("k", vec![0; value_bytes]))], vec![op(get("k")); 120])
+    };
+    let largest = 17_000 + 20_000 - request(17_000).encoded_len();
+    let mut kv = server.client().await.kv();
+    kv.txn(request(largest)).await.unwrap();
+    let error = kv.txn(request(largest + 1)).await.unwrap_err();
+    assert_eq!(error.message(), "etcdserver: request is too large");
+}

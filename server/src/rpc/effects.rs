@@ -18,6 +18,15 @@ pub(super) fn adds_data(command: &Command) -> bool {
     }
 }
 
+/// The number of operations and compares in a command, including itself and nested ones.
+pub(super) fn operation_count(command: &Command) -> usize {
+    fn in_txn(txn: &Txn) -> usize {
+        let count = |op: &Op| if let Op::Txn(nested) = op { in_txn(nested) } else { 1 };
+        1 + txn.compare.len() + txn.success.iter().chain(&txn.failure).map(count).sum::<usize>()
+    }
+    if let Command::Txn(txn) = command { in_txn(txn) } else { 1 }
+}
+
 /// Whether a txn changes nothing, so that it need not go into the log.
 pub(super) fn reads_only(txn: &Txn) -> bool {
     txn.success.iter().chain(&txn.failure).all(|op| matches!(op, Op::Range(_)))

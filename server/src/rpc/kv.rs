@@ -17,7 +17,7 @@ use tonic::Status;
 
 use super::body::{self, Message, ResponseBody};
 use super::door::{Asker, Door, permit};
-use super::effects::{adds_data, reads_only, reads_serializably, tells};
+use super::effects::{adds_data, operation_count, reads_only, reads_serializably, tells};
 use super::{check, convert, errors, large, rows, stream, trace};
 use crate::node::{Identity, for_client};
 use crate::raft::{BarrierError, Late, Proposal, ProposeError, Proposer, RaftHandle, ReadBarrier};
@@ -41,8 +41,8 @@ const INLINE_ROWS_MAX: u64 = 1000;
 /// So do answers of up to this many bytes.
 const INLINE_BYTES_MAX: usize = 512 << 10;
 
-/// A command may exceed the request size limit by this many bytes: a put takes a few more bytes in
-/// the Raft log than in protobuf.
+/// A command may exceed the request size limit by this many bytes per operation and compare. Each
+/// takes a few more bytes in the Raft log than in protobuf.
 const ENCODING_ALLOWANCE_BYTES: usize = 16;
 
 /// The KV service of one runtime.
@@ -339,7 +339,10 @@ impl KvService {
     /// Returns the command's size in the Raft log, if `--max-request-bytes` allows it.
     pub(super) fn check_size(&self, command: &Command) -> Result<usize, Status> {
         let bytes = codec::encoded_len(command);
-        if bytes.saturating_sub(ENCODING_ALLOWANCE_BYTES) > self.limits.request_bytes_max {
+        let limit = self.limits.request_bytes_max;
+        // A WAL segment holds at least twice the limit.
+        let allowance = || (ENCODING_ALLOWANCE_BYTES * operation_count(command)).min(limit / 4 * 3);
+        if bytes > limit && bytes - limit > allowance() {
             return Err(Etcd::RequestTooLarge.status());
         }
         Ok(bytes)
