@@ -116,7 +116,7 @@ struct RestoreArgs {
           default_missing_value = "true", action = clap::ArgAction::Set)]
     skip_hash_check: bool,
     /// Add exactly this much to the backup's revision; 0 keeps the revision and the history [default:
-    /// at first start the revision jumps to a value derived from the clock, so that no
+    /// at first start the revision jumps to a value derived from the time of the restore, so that no
     /// revision or fencing token is issued twice]
     #[arg(long, value_parser = clap::value_parser!(i64).range(0..))]
     bump_revision: Option<i64>,
@@ -214,7 +214,7 @@ fn run_restore(args: &RestoreArgs, reporter: &mut Reporter) -> Result<String> {
     })?;
     let mut text = told(&restored, &options);
     text.push_str(if jump {
-        "At first start both revisions jump to a value derived from the clock\n"
+        "At first start both revisions jump to a value derived from the time of this restore\n"
     } else {
         "With --bump-revision, revisions and fencing tokens issued after this backup can be issued again\n"
     });
