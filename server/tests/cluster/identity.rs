@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use super::calm;
 use super::common::requests::put;
-use super::common::{Cluster, Request, START_BOUND, STEADY, insist, send};
+use super::common::{Cluster, Request, STEADY, send};
+use super::leadership::STOP_BOUND;
 
 /// Long enough for a member to ask all others several times.
 const WATCHED: Duration = Duration::from_secs(2);
@@ -21,7 +22,7 @@ async fn a_member_with_another_token_stays_outside() {
     }
     cluster.servers[2].wait_log("foreign-cluster");
     let client = cluster.servers[0].client().await;
-    insist(&client, &Request::Put(put("k", "v"))).await.unwrap();
+    send(&client, &Request::Put(put("k", "v"))).await.unwrap();
     tokio::time::sleep(WATCHED).await;
     assert!(!cluster.servers[2].log().contains("ready to serve"), "it has no quorum");
     // Said when it begins, not with every message.
@@ -34,10 +35,10 @@ async fn a_member_with_another_token_stays_outside() {
 async fn the_data_of_another_member_is_refused() {
     let _calm = calm().await;
     let mut cluster = Cluster::start(3);
-    insist(&cluster.servers[0].client().await, &Request::Put(put("k", "v"))).await.unwrap();
+    send(&cluster.servers[0].client().await, &Request::Put(put("k", "v"))).await.unwrap();
     cluster.check_same_data().await;
     for server in &mut cluster.servers {
-        server.terminate(START_BOUND).expect("it ends");
+        server.terminate(STOP_BOUND).expect("it ends");
     }
     let (mine, theirs) = (cluster.servers[0].data_dir.clone(), cluster.servers[1].data_dir.clone());
     cluster.servers[0].data_dir = theirs;
@@ -72,7 +73,7 @@ async fn an_older_copy_of_a_members_data_is_brought_up_to_date() {
     let client = cluster.servers[leader].client().await;
     let (follower, older) = ((leader + 1) % 3, cluster.servers[leader].folder().join("older"));
     let data_dir = cluster.servers[follower].data_dir.clone();
-    cluster.servers[follower].terminate(START_BOUND).expect("it ends");
+    cluster.servers[follower].terminate(STOP_BOUND).expect("it ends");
     let copied = Command::new("cp").arg("-a").args([&data_dir, &older]).status().unwrap();
     assert!(copied.success());
     cluster.servers[follower].launch();

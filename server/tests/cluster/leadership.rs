@@ -10,13 +10,16 @@ use tonic::Code;
 use super::checker::Checker;
 use super::common::requests::{get, put};
 use super::common::{
-    Cluster, Reply, Request, Rng, START_BOUND, STEADY, insist, poll, send, setting, status, within,
+    Cluster, Reply, Request, Rng, START_BOUND, STEADY, poll, send, setting, status, within,
 };
 use super::history::History;
 use super::integrity::metric;
 use super::link::Link;
 use super::load::Load;
 use super::{busy, calm};
+
+/// The limit for a stop, including the leadership transfer and open requests.
+pub(super) const STOP_BOUND: Duration = Duration::from_secs(5);
 
 /// Requests that are answered at least from one restart to the next.
 const ENOUGH: u64 = 20;
@@ -54,7 +57,7 @@ async fn leadership_moves_when_it_is_told_to() {
         }
     }
     let client = cluster.servers[leader].client().await;
-    insist(&client, &Request::Put(put("k", "v"))).await.unwrap();
+    send(&client, &Request::Put(put("k", "v"))).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -139,13 +142,13 @@ async fn elections_and_outages_are_logged() {
 /// Restarts whoever leads, again and again, then every member in turn, under load.
 async fn roll(members: usize) {
     let mut rng = Rng::new(setting("KEELSON_KILL_SEED", 1));
-    let mut cluster = Cluster::start_with(members, &[STEADY]);
+    let mut cluster = Cluster::start(members);
     let mut checker = Checker::new();
     let load = Load::start_on(&cluster.servers, rng.next(), 0).await;
     for turn in 0..2 * members {
         load.does(ENOUGH).await;
         let number = if turn < members { cluster.leader().await } else { turn - members };
-        let status = cluster.servers[number].terminate(START_BOUND).expect("it ends");
+        let status = cluster.servers[number].terminate(STOP_BOUND).expect("it ends in time");
         assert!(status.success(), "{status}");
         cluster.servers[number].launch();
     }
@@ -199,12 +202,12 @@ async fn a_leader_that_was_stopped_reads_nothing_stale() {
         let old = cluster.leader().await;
         let clients = cluster.clients().await;
         let before = Request::Put(put("k", format!("old {round}")));
-        insist(&clients[old], &before).await.unwrap();
+        send(&clients[old], &before).await.unwrap();
         cluster.servers[old].signal(Signal::STOP);
         let others = [(old + 1) % 3, (old + 2) % 3];
         cluster.leader_among(&others).await;
         let value = format!("new {round}");
-        insist(&clients[others[0]], &Request::Put(put("k", value.clone()))).await.unwrap();
+        send(&clients[others[0]], &Request::Put(put("k", value.clone()))).await.unwrap();
         // They wait in its sockets when it wakes up.
         let reads: Vec<_> = (0..20)
             .map(|_| {
@@ -216,7 +219,7 @@ async fn a_leader_that_was_stopped_reads_nothing_stale() {
         cluster.servers[old].signal(Signal::CONT);
         let mut answered = 0;
         for read in reads {
-            let read = within(START_BOUND, "a read", read).await.unwrap();
+            let read = within(Duration::from_secs(20), "a read", read).await.unwrap();
             // It may fail, but not tell what was.
             if let Ok(Reply::Range(found)) = read {
                 assert_eq!(found.kvs[0].value, value.as_bytes(), "a stale read");

@@ -6,9 +6,9 @@ use std::time::Duration;
 use keelson_store::command::{Command, Put};
 use tokio::time::timeout;
 
-use super::healing::until;
+use super::healing::{comparer, until};
 use super::net::Net;
-use super::rig::{BOUND, HEARTBEAT, Node, Three, node};
+use super::rig::{BOUND, ELECTION, HEARTBEAT, Node, Three, node};
 use crate::raft::{Change, MemberId, MoveError};
 
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(1);
@@ -36,14 +36,19 @@ async fn all_serve(nodes: &[Node]) {
     let serves = async |node: &Node| {
         let put = Command::Put(Put { key: "key".into(), ..Put::default() });
         matches!(timeout(REQUEST_TIMEOUT, node.proposer.propose(put, 100)).await, Ok(Ok(_)))
+            // The second read, at least, overlaps no replication of that write.
+            && node.raft.barrier(REQUEST_TIMEOUT).pass().await.is_ok()
             && node.raft.barrier(REQUEST_TIMEOUT).pass().await.is_ok()
     };
-    let all = nodes.iter().map(|node| async move {
-        while !serves(node).await {
-            tokio::time::sleep(HEARTBEAT).await;
+    // One node at a time: the acknowledgement of another write would confirm a read without a heartbeat.
+    let all = async {
+        for node in nodes {
+            while !serves(node).await {
+                tokio::time::sleep(HEARTBEAT).await;
+            }
         }
-    });
-    timeout(BOUND, futures_util::future::join_all(all)).await.expect("the majority makes progress");
+    };
+    timeout(BOUND, all).await.expect("the majority makes progress");
 }
 
 /// Blocks the calls for which `blocked(caller, callee)` holds, by position in `nodes`.
@@ -60,6 +65,18 @@ async fn a_leader_with_slow_links_does_not_stop_the_cluster() {
     for millis in [400, 700, 1500] {
         cluster.net.round_trips.lock().insert(cluster.nodes[0].id, Duration::from_millis(millis));
         all_serve(&cluster.nodes[1..]).await;
+    }
+}
+
+/// Progress alone could also come from one election after another.
+#[tokio::test]
+async fn a_round_trip_below_the_election_timeout_costs_no_election() {
+    let cluster = Three::start().await;
+    let leader = &cluster.leader(&cluster.ids()).await.raft;
+    let term = leader.status().term;
+    cluster.net.round_trips.lock().insert(leader.member_id(), ELECTION * 4 / 10);
+    for _ in 0..4 {
+        assert_eq!(leader.confirm_lead().await, Some(term));
     }
 }
 
@@ -96,6 +113,10 @@ async fn a_leader_without_a_quorum_does_not_keep_its_follower_from_campaigning()
 async fn a_leader_that_is_connected_in_one_direction_is_replaced() {
     for (size, outgoing) in [(3, true), (3, false), (5, true), (5, false)] {
         let cluster = start(size).await;
+        // As in the server: a follower without clients calls the leader only to compare digests.
+        for node in &cluster.nodes {
+            tokio::spawn(comparer(node).run());
+        }
         block(&cluster, |from, to| if outgoing { from == 0 } else { to == 0 });
         all_serve(&cluster.nodes[1..]).await;
     }

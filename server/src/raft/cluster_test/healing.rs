@@ -38,7 +38,7 @@ fn healer(node: &Node) -> Healer {
     }
 }
 
-fn comparer(node: &Node) -> Comparer {
+pub(super) fn comparer(node: &Node) -> Comparer {
     Comparer {
         raft: node.raft.clone(),
         store: node.store.clone(),
