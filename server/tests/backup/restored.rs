@@ -3,15 +3,13 @@
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use super::tools::{Tool, everything_at, fill, look, revision, save, stderr, succeeded};
+use super::tools::{Tool, everything_at, fill, leases, look, revision, save, stderr, succeeded};
 use crate::common::requests::{all, compact, put};
 use crate::common::{Cluster, Kind, START_BOUND, STEADY, Server, now};
-use crate::room;
 use keelson_api::etcdserverpb::RangeRequest;
 
 #[tokio::test]
 async fn one_file_makes_a_cluster() {
-    let _room = room().await;
     let source = Server::start(Kind::Keelson);
     let client = source.client().await;
     fill(&client, 600, true).await;
@@ -39,8 +37,8 @@ async fn one_file_makes_a_cluster() {
     assert_eq!(revision(&client).await, raised + 50);
     cluster.servers[2].launch();
     cluster.check_same_data().await;
-    assert!(!cluster.servers[2].log().contains("a snapshot has taken the place of the store"));
-    assert_eq!(look(&cluster.servers[2].client().await).await.leases, seen.leases);
+    assert!(!cluster.servers[2].log().contains("installed a snapshot"));
+    assert_eq!(leases(&cluster.servers[2].client().await, 3).await, seen.leases);
     cluster.kill();
     cluster.launch();
     cluster.check_same_data().await;

@@ -122,7 +122,7 @@ pub async fn look(client: &Client) -> Seen {
     }
     // Of the first one itself, etcd tells what is left of it.
     let events = told(client, (first + 1).max(revision - EVENTS_COMPARED), revision).await;
-    Seen { revision, at, events, leases: leases(client).await }
+    Seen { revision, at, events, leases: leases(client, 0).await }
 }
 
 /// The compacted revision, or the first of all.
@@ -163,7 +163,9 @@ pub async fn told(client: &Client, from: i64, to: i64) -> Vec<Event> {
     events
 }
 
-async fn leases(client: &Client) -> Vec<(i64, i64, Vec<Vec<u8>>)> {
+/// All leases. A new leader extends each by its election timeout, as in etcd; `extension` is the number
+/// of whole seconds that can remain of that.
+pub async fn leases(client: &Client, extension: i64) -> Vec<(i64, i64, Vec<Vec<u8>>)> {
     let listed = client.lease().lease_leases(LeaseLeasesRequest {}).await.unwrap().into_inner();
     let mut leases = Vec::new();
     for lease in listed.leases {
@@ -171,7 +173,7 @@ async fn leases(client: &Client) -> Vec<(i64, i64, Vec<Vec<u8>>)> {
         let told = client.lease().lease_time_to_live(request).await.unwrap().into_inner();
         let mut keys: Vec<_> = told.keys.iter().map(|key| key.to_vec()).collect();
         keys.sort();
-        assert!(told.ttl > 0 && told.ttl <= told.granted_ttl, "{told:?}");
+        assert!(told.ttl > 0 && told.ttl <= told.granted_ttl + extension, "{told:?}");
         leases.push((lease.id, told.granted_ttl, keys));
     }
     leases.sort();
