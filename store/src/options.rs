@@ -4,7 +4,8 @@
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Options {
     /// Bytes for what the applier remembers of keys, so that overwriting a warm key reads nothing;
-    /// 0 turns it off. 32 MiB remembers about 130,000 keys of 48 bytes.
+    /// 0 turns it off. 32 MiB remembers about 100,000 keys of 48 bytes. A quarter goes to the filter that
+    /// spares new keys their lookup.
     pub meta_cache_bytes: usize,
     /// Buffer bytes that the applier keeps from one batch to the next; a larger batch gives back
     /// what it took beyond.

@@ -25,6 +25,7 @@ use crate::source::Written;
 use crate::store::{Opened, Shared};
 use crate::types::{LogPosition, Revision};
 
+use super::key_filter::KeyFilter;
 use super::known_leases::KnownLeases;
 use super::machine::Machine;
 use super::overlay::{Overlay, Pending, Run};
@@ -78,6 +79,7 @@ impl Applier {
     ) -> Self {
         let base = shared.view();
         let (auth, alarms) = (Arc::clone(base.auth()), Arc::clone(base.alarms()));
+        let filter_bytes = options.meta_cache_bytes / 4;
         let machine = Machine {
             engine: Arc::clone(&shared.source().engine),
             metrics: Arc::clone(shared.metrics()),
@@ -85,7 +87,8 @@ impl Applier {
             cuts,
             overlay: Overlay::default(),
             batch_bytes_max: options.batch_bytes_max,
-            cache: MetaCache::new(options.meta_cache_bytes),
+            cache: MetaCache::new(options.meta_cache_bytes - filter_bytes),
+            key_filter: KeyFilter::new(filter_bytes),
             base,
             events: Fresh::new(options.event_log_bytes),
             changes: 0,
@@ -301,6 +304,7 @@ impl Applier {
             self.late = !may_go_on();
             self.uncut = if self.late { 0 } else { UNCUT_BATCHES };
         }
+        machine.key_filter.scan(&living, may_go_on);
         if machine.state.compacted != machine.base.compacted() {
             self.pin = self.shared.source().pin(machine.state.compacted);
         }
@@ -365,6 +369,7 @@ impl Applier {
                 }
             }
         }
+        machine.key_filter.update(born.iter().map(|(_, key)| *key), counts.view().total());
         born.sort_unstable();
         for (revision, key) in born {
             zones.created(revision, key);

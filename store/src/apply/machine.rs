@@ -24,6 +24,7 @@ use crate::schema::{Table, alarm as rows, current};
 use crate::types::{KeyMeta, KeyValue, LeaseId, LogPosition, Revision, SubRevision};
 
 use super::ahead;
+use super::key_filter::KeyFilter;
 use super::known_leases::KnownLeases;
 use super::overlay::{Living, Overlaid, Overlay};
 
@@ -73,6 +74,7 @@ pub(super) struct Machine {
     /// Bytes of the batch after which its log records go [ahead](super::ahead).
     pub(super) batch_bytes_max: usize,
     pub(super) cache: MetaCache<KeyMeta>,
+    pub(super) key_filter: KeyFilter,
     /// The state before the batch.
     pub(super) base: Arc<View>,
     /// What the batch has changed, in order.
@@ -378,6 +380,9 @@ impl Machine {
             && !needs_value(meta)
         {
             return Ok(Some(Prior { meta: *meta, value: None }));
+        }
+        if self.key_filter.excludes(key) {
+            return Ok(None);
         }
         let mut found = None;
         self.engine.get_with(Table::Current, key, &mut |record| {

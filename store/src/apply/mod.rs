@@ -11,6 +11,7 @@ mod auth;
 mod delete;
 mod import;
 pub(crate) mod jump;
+mod key_filter;
 mod known_leases;
 mod leases;
 mod machine;
