@@ -6,7 +6,7 @@ pub const ETCD_VERSION: &str = "3.7.1";
 /// The version of Keelson itself.
 pub const KEELSON_VERSION: &str = env!("CARGO_PKG_VERSION");
 
-/// The commit that was built, if the build said so in `KEELSON_GIT_SHA`.
+/// The commit that was built, as determined by `build.rs`.
 pub fn git_sha() -> &'static str {
     option_env!("KEELSON_GIT_SHA").unwrap_or("unknown")
 }
