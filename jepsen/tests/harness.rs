@@ -178,14 +178,9 @@ fn an_ordinary_program_has_no_planted_defects() {
 }
 
 #[test]
+#[ignore = "needs root for network namespaces"]
 fn real_etcd_passes_where_namespaces_are_allowed() {
-    let namespaces = Command::new("ip").args(["netns", "list"]).output();
-    let allowed = rustix::process::geteuid().is_root() && namespaces.is_ok();
-    if std::env::var_os("KEELSON_ETCD_DIR").is_none() || !allowed {
-        return;
-    }
     let out = tempfile::tempdir().unwrap();
-    // Of watches this release is known to tell progress too early.
     let flags = ["run", "--subject", "etcd", "--nodes", "3", "--mix", "partition,kill"];
     let rest = ["--workload", "register,set,append", "--round", "12s", "--seed", "4", "-w", "json"];
     let (report, code) = report(&run(&[&flags[..], &rest].concat(), out.path()));
@@ -196,9 +191,8 @@ fn real_etcd_passes_where_namespaces_are_allowed() {
         .iter()
         .map(|fault| fault["fault"].as_str().unwrap())
         .collect();
-    if report["network"] == "namespaces" {
-        assert!(faults.contains(&"partition") && faults.contains(&"kill"), "{faults:?}");
-    }
+    assert_eq!(report["network"], "namespaces");
+    assert!(faults.contains(&"partition") && faults.contains(&"kill"), "{faults:?}");
 }
 
 #[test]

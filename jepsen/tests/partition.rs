@@ -1,7 +1,5 @@
 //! What each side of a partition does, and that the sides come together without a storm of
 //! elections: a cluster of three in namespaces, one member cut off in both directions or in one.
-//!
-//! Says so and does nothing where network namespaces are not allowed.
 
 #![expect(clippy::unwrap_used, clippy::print_stdout, reason = "a test's helpers")]
 
@@ -295,19 +293,16 @@ async fn all(network: Network, folder: &Path) {
 }
 
 #[test]
+#[ignore = "needs root for network namespaces"]
 fn a_minority_refuses_and_comes_back_quietly() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().to_owned();
     // In a thread of its own, which moves into the network's namespace; those of the runtime follow.
     let test = std::thread::spawn(move || {
         let (_guard, run) = leftovers::begin().unwrap();
-        match Network::make(Mode::Netns, &run, NODES) {
-            Ok((network, _)) => {
-                let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
-                runtime.unwrap().block_on(all(network, &path));
-            }
-            Err(error) => println!("SKIPPED: links cannot be cut here: {error:#}"),
-        }
+        let (network, _) = Network::make(Mode::Netns, &run, NODES).unwrap();
+        let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
+        runtime.unwrap().block_on(all(network, &path));
     });
     if let Err(panic) = test.join() {
         std::panic::resume_unwind(panic);

@@ -22,4 +22,4 @@ mod secrets;
 mod signed;
 mod streams;
 
-use crate::{common, pki, room};
+use crate::{common, pki};

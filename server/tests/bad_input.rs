@@ -225,8 +225,12 @@ async fn requests_at_the_edge_are_accepted() {
 
 #[tokio::test]
 async fn undefined_sort_options_are_refused() {
-    // Not compared: 3.5.1 does not look at them, and some end it.
-    let server = Server::start(Kind::Keelson);
+    for kind in [Kind::Keelson, Kind::Etcd] {
+        refuses_undefined_sort_options(&Server::start(kind)).await;
+    }
+}
+
+async fn refuses_undefined_sort_options(server: &Server) {
     let client = server.client().await;
     let sorted = |sort_order, sort_target| RangeRequest { sort_order, sort_target, ..get("a") };
     let expected = Err((Code::InvalidArgument, "etcdserver: invalid sort option".to_owned()));

@@ -65,18 +65,3 @@ mod upgrade;
 mod versions;
 #[path = "cluster/watch.rs"]
 mod watch;
-
-use tokio::sync::{Semaphore, SemaphorePermit};
-
-/// A small machine has room for four clusters that mostly wait, or for two that are kept busy.
-static ROOM: Semaphore = Semaphore::const_new(4);
-
-/// For a test that keeps its cluster busy.
-async fn busy() -> SemaphorePermit<'static> {
-    ROOM.acquire_many(2).await.unwrap()
-}
-
-/// For a test that mostly waits.
-async fn calm() -> SemaphorePermit<'static> {
-    ROOM.acquire().await.unwrap()
-}

@@ -77,4 +77,5 @@ scripts! {
     endpoint;
     errors;
     auth;
+    root_role;
 }

@@ -24,12 +24,17 @@ const FORMS: [&str; 5] = ["simple", "json", "fields", "table", "protobuf"];
 /// Runs a script with each client on a server of its own and shows all differences. With forms,
 /// the whole script is run once in each.
 fn compare(script: &str, kind: Kind, forms: &[Option<&str>]) {
+    compare_with(Client::Etcdctl, script, kind, forms);
+}
+
+fn compare_with(reference: Client, script: &str, kind: Kind, forms: &[Option<&str>]) {
     let commands = parse(script);
     assert!(!commands.is_empty(), "an empty script shows nothing");
     let run_all = |client: Client| {
         let server = match kind {
             Kind::Keelson => Server::start(kind),
             Kind::Etcd => Server::etcd(),
+            Kind::Etcd35 => Server::etcd35(),
         };
         let mut lease = None;
         let mut outputs = Vec::new();
@@ -41,7 +46,7 @@ fn compare(script: &str, kind: Kind, forms: &[Option<&str>]) {
         outputs
     };
     let (ours, theirs) = std::thread::scope(|scope| {
-        let theirs = scope.spawn(|| run_all(Client::Etcdctl));
+        let theirs = scope.spawn(|| run_all(reference));
         (run_all(Client::Keelson), theirs.join().unwrap())
     });
     let mut differences = Vec::new();
@@ -111,10 +116,16 @@ scripts! {
     auth;
 }
 
+/// etcdctl 3.5 prints a stray "(prefix )" for these permissions.
+#[test]
+fn root_role() {
+    compare_with(Client::Etcdctl37, include_str!("compat/root_role.txt"), Kind::Etcd, &[None]);
+}
+
 #[test]
 fn every_command_in_every_form() {
     let forms = FORMS.map(Some);
-    compare(include_str!("ctl/forms.txt"), Kind::Etcd, &forms);
+    compare(include_str!("ctl/forms.txt"), Kind::Etcd35, &forms);
 }
 
 #[test]
@@ -131,7 +142,7 @@ fn mistakes_are_told_alike() {
 /// Both clients ask one server: then nothing is masked.
 #[test]
 fn what_is_read_is_equal_to_the_byte() {
-    let server = Server::etcd();
+    let server = Server::etcd35();
     for command in parse(include_str!("ctl/state.txt")) {
         let output = Client::Etcdctl.run(&server, &command.args, &command.stdin);
         assert_eq!(output.code, Some(0), "{}: {output:?}", command.text);

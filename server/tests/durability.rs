@@ -107,7 +107,7 @@ async fn a_clean_stop_is_quick_and_loses_nothing() {
         match server.kind {
             Kind::Keelson => assert_eq!(status.code(), Some(0), "{}", server.log_tail()),
             // etcd raises the signal again when it has cleaned up.
-            Kind::Etcd => assert!(!status.success()),
+            Kind::Etcd | Kind::Etcd35 => assert!(!status.success()),
         }
         drop(idle);
         server.launch();

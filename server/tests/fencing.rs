@@ -10,4 +10,4 @@ mod hands;
 mod outcomes;
 mod sections;
 
-use crate::{common, room};
+use crate::common;

@@ -1,4 +1,4 @@
-//! The JSON gateway beside that of a real etcd: the same requests over HTTP, the same answers.
+//! The JSON gateway beside that of etcd 3.5: the same requests over HTTP, the same answers.
 
 #![allow(clippy::unwrap_used, reason = "a test may panic and tell")]
 

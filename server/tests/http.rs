@@ -1,4 +1,4 @@
-//! Plain HTTP on the client port: health, versions, metrics; as etcd answers, where 3.5.1 does.
+//! Plain HTTP on the client port: health, versions, metrics; as etcd answers.
 
 #![allow(clippy::unwrap_used, reason = "a test may panic and tell")]
 
@@ -10,7 +10,7 @@ mod slow;
 mod status;
 mod views;
 
-use crate::{common, room};
+use crate::common;
 use common::{Cluster, HttpResponse, Kind, START_BOUND, Server, free_port, http_request, poll};
 use page::Page;
 use serde_json::Value;
@@ -66,22 +66,24 @@ fn version_has_etcds_fields() {
 
 #[test]
 fn probes_answer() {
-    // 3.5.1 does not have them.
-    let server = Server::start(Kind::Keelson);
-    for target in ["/livez", "/readyz", "/livez/serializable_read", "/readyz/linearizable_read"] {
-        let response = ask(&server, "GET", target);
-        assert_eq!((response.status, response.body.as_str()), (200, "ok\n"), "{target}");
-    }
-    let verbose = ask(&server, "GET", "/readyz?verbose");
-    assert_eq!(verbose.status, 200);
-    assert!(verbose.body.contains("[+]data_corruption ok\n"), "{}", verbose.body);
-    assert!(verbose.body.contains("[+]serializable_read ok\n"), "{}", verbose.body);
-    assert!(verbose.body.ends_with("ok\n"), "{}", verbose.body);
-    let shorter = ask(&server, "GET", "/readyz?verbose&exclude=data_corruption");
-    assert!(!shorter.body.contains("[+]data_corruption ok"), "{}", shorter.body);
-    let paths = ["/livez/nonsense", "/nothing"];
-    for path in paths {
-        assert_eq!(ask(&server, "GET", path).status, 404, "{path}");
+    for kind in [Kind::Keelson, Kind::Etcd] {
+        let server = Server::start(kind);
+        for target in ["/livez", "/readyz", "/livez/serializable_read", "/readyz/linearizable_read"]
+        {
+            let response = ask(&server, "GET", target);
+            assert_eq!((response.status, response.body.as_str()), (200, "ok\n"), "{target}");
+        }
+        let verbose = ask(&server, "GET", "/readyz?verbose");
+        assert_eq!(verbose.status, 200);
+        assert!(verbose.body.contains("[+]data_corruption ok\n"), "{}", verbose.body);
+        assert!(verbose.body.contains("[+]serializable_read ok\n"), "{}", verbose.body);
+        assert!(verbose.body.ends_with("ok\n"), "{}", verbose.body);
+        let shorter = ask(&server, "GET", "/readyz?verbose&exclude=data_corruption");
+        assert!(!shorter.body.contains("[+]data_corruption ok"), "{}", shorter.body);
+        let paths = ["/livez/nonsense", "/nothing"];
+        for path in paths {
+            assert_eq!(ask(&server, "GET", path).status, 404, "{path}");
+        }
     }
 }
 
@@ -92,7 +94,7 @@ fn a_member_that_finds_no_others_says_so() {
     let mut cluster = Cluster::prepare(3, &[&format!("--listen-metrics-urls=http://{endpoint}")]);
     let alone = &mut cluster.servers[0];
     alone.spawn();
-    alone.wait_log("listening for other members");
+    alone.wait_log("listening for peers");
     let get = |target| http_request(&endpoint, "GET", target);
     for target in ["/livez", "/health?serializable=true"] {
         assert_eq!(get(target).status, 200, "{target}");

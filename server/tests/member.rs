@@ -32,13 +32,3 @@ mod tidy;
 mod tls;
 mod upkeep;
 mod watch;
-
-use tokio::sync::{Semaphore, SemaphorePermit};
-
-/// A small machine has room for two clusters beside some servers.
-static ROOM: Semaphore = Semaphore::const_new(2);
-
-/// For a test with a cluster.
-async fn room() -> SemaphorePermit<'static> {
-    ROOM.acquire().await.unwrap()
-}

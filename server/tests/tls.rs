@@ -16,4 +16,4 @@ mod sockets;
 mod start;
 mod users;
 
-use crate::{common, pki, room};
+use crate::{common, pki};

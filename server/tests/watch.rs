@@ -23,7 +23,7 @@ const BOUND: Duration = START_BOUND;
 
 /// Long enough to show that nothing comes, in the few cases where that is the point: a response
 /// that came later would be found in front of the next expected one.
-const FLAGS: &[&str] = &["--experimental-watch-progress-notify-interval=1s"];
+const FLAGS: &[&str] = &["--watch-progress-notify-interval=1s"];
 
 fn both() -> [Server; 2] {
     let etcd = [FLAGS, &["--unsafe-no-fsync"]].concat();
@@ -259,7 +259,6 @@ fn watch_lines(server: &Server, args: &[&str], stdin: &str) -> Vec<String> {
         .arg("watch")
         .args(args)
         .env_clear()
-        .env("ETCDCTL_API", "3")
         .env("PATH", std::env::var_os("PATH").unwrap())
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())

@@ -6,10 +6,10 @@ use std::process::Command;
 
 use keelson_bolt::{Plan, Writer};
 
-/// The tool's own count of entries of all buckets, after its check of all pages.
-fn entries_counted(file: &std::path::Path) -> u64 {
-    let folder = std::env::var_os("KEELSON_ETCD_DIR")
-        .expect("KEELSON_ETCD_DIR is not set; run the tests through .ci/setup");
+/// The key count of the etcdutl in the directory that `variable` names, after its check of all pages.
+fn entries_counted(variable: &str, file: &std::path::Path) -> u64 {
+    let folder =
+        std::env::var_os(variable).expect("etcd not found; run the tests through .ci/setup");
     let output = Command::new(PathBuf::from(folder).join("etcdutl"))
         .args(["snapshot", "status", "-w", "json"])
         .arg(file)
@@ -56,6 +56,8 @@ fn files_of_all_shapes_pass_the_check() {
             }
         }
         writer.finish().unwrap();
-        assert_eq!(entries_counted(&file), count, "{count} entries");
+        // etcdutl 3.5 counts the entries of all buckets, 3.7 only those of the "key" bucket.
+        assert_eq!(entries_counted("KEELSON_ETCD35_DIR", &file), count, "{count} entries");
+        assert_eq!(entries_counted("KEELSON_ETCD_DIR", &file), 0, "{count} entries");
     }
 }

@@ -262,7 +262,7 @@ impl Router {
         let path = request.uri().path().to_owned();
         let Some((service, method)) = service_and_method(&path) else {
             let text = format!("malformed method name: {path:?}");
-            return body::error(&Status::resource_exhausted(text));
+            return body::error(&Status::unimplemented(text));
         };
         let for_learners = learners_answer(service, method);
         if !quarantined_answer(service, method)

@@ -15,7 +15,6 @@ use super::callers::{
     Asker, CHEAP, ROOT_PASSWORD, authenticate, enabled, error_of, login, password_of, user_with,
 };
 use super::common::{Cluster, Kind, START_BOUND, STEADY, Server, now, poll};
-use super::room;
 
 /// Keeps so little log that a member that misses a few megabytes needs a snapshot.
 const SHORT_LOG: &[&str] = &[
@@ -87,7 +86,6 @@ async fn everywhere(clients: &[Client], asker: &Asker, expected: Option<Etcd>) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_token_is_known_everywhere_at_once_and_gone_everywhere_at_once() {
-    let _room = room().await;
     let cluster = Cluster::start_with(3, &[CHEAP, STEADY]);
     let clients = cluster.clients().await;
     let root = enabled(&clients[0]).await;
@@ -152,7 +150,6 @@ async fn everywhere_after(clients: &[Client], root: &Asker, gone: &Asker) {
 /// It was stopped while the token was made, and so many entries more that it knows of none.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_that_lags_waits_until_it_knows_the_token() {
-    let _room = room().await;
     let cluster = Cluster::start_with(3, &[CHEAP, STEADY]);
     let clients = cluster.clients().await;
     let root = enabled(&clients[0]).await;
@@ -178,7 +175,6 @@ async fn a_member_that_lags_waits_until_it_knows_the_token() {
 /// A member begins to answer before it has heard of the change, and has heard of it when it reads.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_change_of_roles_fails_no_read_that_is_under_way() {
-    let _room = room().await;
     let cluster = Cluster::start_with(3, &[CHEAP, STEADY]);
     let clients = cluster.clients().await;
     let root = enabled(&clients[0]).await;
@@ -230,7 +226,6 @@ async fn tokens_end_with_their_time_and_with_the_process() {
 /// Signed tokens say at which auth revision they were made.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn changes_make_signed_tokens_old_everywhere() {
-    let _room = room().await;
     let keys = concat!(env!("CARGO_MANIFEST_DIR"), "/src/auth/tests/keys");
     let tokens = format!(
         "--auth-token=jwt,sign-method=ES256,priv-key={keys}/ec256.pem,pub-key={keys}/ec256.pub.pem"
@@ -266,7 +261,6 @@ async fn changes_make_signed_tokens_old_everywhere() {
 /// Which writes come before auth is enabled and which after is the log's to say, for all alike.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn enabling_amid_writes_leaves_members_alike() {
-    let _room = room().await;
     let mut cluster = Cluster::start_with(3, SHORT_LOG);
     let clients = cluster.clients().await;
     let nobody = Asker::nobody(&clients[0]);
@@ -385,7 +379,6 @@ async fn behind_a_snapshot(cluster: &mut Cluster, root: &Asker) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_restarted_leader_accepts_tokens_at_the_indexes_of_its_truncated_tail() {
-    let _room = room().await;
     let mut cluster = Cluster::start_with(3, &[CHEAP, STEADY]);
     let root = enabled(&cluster.servers[0].client().await).await;
     let old = leader(&cluster, &root).await;

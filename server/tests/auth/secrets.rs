@@ -9,7 +9,6 @@ use super::callers::{
     Asker, CHEAP, ROOT_PASSWORD, authenticate, ctl, enabled, login, password_of, user_with,
 };
 use super::common::{Cluster, Kind, STEADY, Server};
-use super::room;
 use super::signed::jwt;
 
 const LOUD: [&str; 3] = ["--log-level=debug", CHEAP, "--warning-unary-request-duration=1ns"];
@@ -92,7 +91,6 @@ fn check(server: &Server, mut secrets: Vec<String>) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn neither_passwords_nor_tokens_are_written_down() {
-    let _room = room().await;
     let cluster = Cluster::start_with(3, &[LOUD.as_slice(), &[STEADY]].concat());
     let known = secrets(&cluster.servers[0], &cluster.servers[1]).await;
     assert!(known.len() >= 13);

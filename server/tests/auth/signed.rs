@@ -139,11 +139,7 @@ async fn roots_signed_token_goes_on_changing_users() {
         let list = pb::AuthUserListRequest {};
         let users = client.auth().user_list(root.ask(list)).await.unwrap().into_inner().users;
         assert_eq!(users, ["one", "root", "two"], "{kind:?}");
-        // etcd 3.5.1 has other words for it than later ones.
-        let old = match kind {
-            Kind::Keelson => Etcd::AuthOldRevision.text(),
-            Kind::Etcd => "auth: revision in header is old",
-        };
+        let old = Etcd::AuthOldRevision.text();
         assert_eq!(root.get("k").await.unwrap_err().message(), old);
         assert_eq!(root.put("k", "v").await.unwrap_err().message(), old);
         let root = Asker::login(&client, "root", ROOT_PASSWORD).await;

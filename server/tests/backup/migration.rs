@@ -11,7 +11,13 @@ fn revisions() -> u64 {
 
 fn same_status(file: &std::path::Path) {
     for form in ["simple", "json", "table", "fields"] {
-        assert_eq!(Tool::Keelson.status(file, form), Tool::Etcdutl.status(file, form), "{form}");
+        assert_eq!(Tool::Keelson.status(file, form), Tool::Etcdutl35.status(file, form), "{form}");
+    }
+    // etcdutl 3.7 counts live keys instead of records, and adds the storage version.
+    let [ours, theirs] = [Tool::Keelson, Tool::Etcdutl]
+        .map(|tool| tool.status(file, "json").parse::<serde_json::Value>().unwrap());
+    for field in ["hash", "revision", "totalSize"] {
+        assert_eq!(ours[field].as_u64().unwrap(), theirs[field], "{field}");
     }
 }
 

@@ -10,7 +10,6 @@ use crate::common::requests::put;
 use crate::common::{
     Cluster, Kind, Request, START_BOUND, STEADY, Server, copy, http_request, insist, poll, remove,
 };
-use crate::room;
 
 /// A lock's fencing token is the revision of such a write.
 async fn write(server: &Server) -> ResponseHeader {
@@ -61,7 +60,6 @@ async fn repeated_restores_of_one_backup_reissue_no_term_and_no_token() {
 
 #[tokio::test]
 async fn forcing_a_stale_member_reissues_no_term_and_no_token_and_keeps_history() {
-    let _room = room().await;
     let mut cluster = Cluster::start(3);
     let first = write(&cluster.servers[2]).await.revision;
     let mut stale = cluster.servers.remove(2);
@@ -108,7 +106,6 @@ async fn forcing_a_stale_member_reissues_no_term_and_no_token_and_keeps_history(
 
 #[tokio::test]
 async fn an_empty_member_beside_restored_ones_is_refused_or_gets_their_data() {
-    let _room = room().await;
     let (_source, file) = backed_up().await;
     let mut cluster = Cluster::prepare(3, &[]);
     let mut empty = cluster.servers.remove(2);
@@ -125,7 +122,6 @@ async fn an_empty_member_beside_restored_ones_is_refused_or_gets_their_data() {
 
 #[tokio::test]
 async fn members_with_no_backup_or_another_one_refuse_each_other() {
-    let _room = room().await;
     let (source, older) = backed_up().await;
     write(&source).await;
     let mut cluster = Cluster::prepare(3, &[]);
@@ -147,7 +143,6 @@ async fn members_with_no_backup_or_another_one_refuse_each_other() {
 
 #[tokio::test]
 async fn a_member_that_missed_a_second_restore_is_refused_and_keeps_its_data() {
-    let _room = room().await;
     let (_source, file) = backed_up().await;
     let restore = |cluster: &mut Cluster| {
         for server in &mut cluster.servers {
@@ -197,7 +192,6 @@ async fn mixed_origins_with_one_cluster_id(restored: usize) -> Cluster {
 
 #[tokio::test]
 async fn an_empty_minority_with_the_same_cluster_id_gets_the_restored_data() {
-    let _room = room().await;
     let cluster = mixed_origins_with_one_cluster_id(2).await;
     let empty = &cluster.servers[2];
     // A restored leader may send a snapshot at once. Otherwise the comparison finds the difference.
@@ -209,7 +203,6 @@ async fn an_empty_minority_with_the_same_cluster_id_gets_the_restored_data() {
 
 #[tokio::test]
 async fn a_restored_minority_with_the_same_cluster_id_raises_an_alarm_and_keeps_its_data() {
-    let _room = room().await;
     let cluster = mixed_origins_with_one_cluster_id(1).await;
     let restored = &cluster.servers[0];
     let reported = || {

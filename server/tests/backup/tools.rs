@@ -14,7 +14,9 @@ use keelson_api::etcdserverpb::{
 use keelson_api::mvccpb::{Event, KeyValue};
 
 use crate::common::requests::{all, compact, delete, delete_range, op, put, txn};
-use crate::common::{Kind, Rng, START_BOUND, Server, etcd_program, etcdctl, within};
+use crate::common::{
+    Kind, Rng, START_BOUND, Server, etcd_program, etcd35_program, etcdctl, within,
+};
 
 /// Clients that write at the same time.
 const WRITERS: u64 = 16;
@@ -207,6 +209,8 @@ pub fn save(server: &Server, name: &str) -> PathBuf {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Tool {
     Etcdutl,
+    /// etcdutl 3.5, whose output formats `keelson utl` keeps.
+    Etcdutl35,
     Keelson,
 }
 
@@ -214,6 +218,7 @@ impl Tool {
     pub fn run<I: AsRef<std::ffi::OsStr>>(self, args: impl IntoIterator<Item = I>) -> Output {
         let mut command = match self {
             Self::Etcdutl => Command::new(etcd_program("etcdutl")),
+            Self::Etcdutl35 => Command::new(etcd35_program("etcdutl")),
             Self::Keelson => {
                 let mut command = Command::new(Kind::Keelson.program());
                 command.arg("utl");

@@ -7,7 +7,6 @@ use std::fs;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use super::calm;
 use super::common::{Cluster, START_BOUND, STEADY, Server, now};
 use super::lease::{TTL, grant, has_key, renewing, until_gone};
 
@@ -70,7 +69,6 @@ fn seconds_in_log(server: &Server) -> Vec<i64> {
 /// The leader's clock, a follower's, all of them; there and back.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_step_of_the_clock_neither_ends_a_lease_nor_keeps_it() {
-    let _calm = calm().await;
     let mut cluster = with_clocks();
     let leader = cluster.leader().await;
     let clients = cluster.clients().await;

@@ -1,6 +1,5 @@
 //! etcd's own command line against all members.
 
-use super::calm;
 use super::common::{Cluster, CtlOutput, START_BOUND, STEADY, etcdctl_on, poll};
 
 fn ctl(endpoints: &str, line: &str) -> CtlOutput {
@@ -15,7 +14,6 @@ fn stdout(output: &CtlOutput) -> String {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn etcdctl_works_with_all_members() {
-    let _calm = calm().await;
     let cluster = Cluster::start_with(3, &[STEADY]);
     let all = cluster.endpoints();
     let table = stdout(&ctl(&all, "member list -w table"));
@@ -30,7 +28,7 @@ async fn etcdctl_works_with_all_members() {
     assert_eq!(keys.split_whitespace().count(), 3, "{keys}");
 
     let status = stdout(&ctl(&all, "endpoint status --cluster -w simple"));
-    let leads = |line: &&str| line.split(", ").nth(4) == Some("true");
+    let leads = |line: &&str| line.split(", ").nth(8) == Some("true");
     assert_eq!(status.lines().filter(leads).count(), 1, "{status}");
     assert_eq!(stdout(&ctl(&all, "endpoint hashkv --cluster")).lines().count(), 3);
     let health = ctl(&all, "endpoint health --cluster");

@@ -5,7 +5,6 @@ use std::time::Duration;
 use keelson_api::etcdserverpb::RangeRequest;
 use tonic::Code;
 
-use super::busy;
 use super::checker::Checker;
 use super::common::requests::{all, delete, get};
 use super::common::{Cluster, Reply, Request, Rng, Server, send, setting, status, within};
@@ -31,7 +30,6 @@ fn dying(round: u64) -> &'static [usize] {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn two_of_five_may_die_at_any_moment() {
-    let _busy = busy().await;
     let seed = setting("KEELSON_KILL_SEED", 1);
     let rounds = setting("KEELSON_CLUSTER_ROUNDS", ROUNDS);
     let mut rng = Rng::new(seed);
@@ -68,7 +66,6 @@ async fn two_of_five_may_die_at_any_moment() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn two_that_are_left_promise_nothing_and_come_back() {
-    let _busy = busy().await;
     let mut rng = Rng::new(setting("KEELSON_KILL_SEED", 1));
     let mut cluster = Cluster::start(5);
     let mut checker = Checker::new();

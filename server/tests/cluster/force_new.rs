@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use keelson_api::etcdserverpb::MemberRemoveRequest;
 
-use super::calm;
 use super::checker::Checker;
 use super::common::requests::{get, put};
 use super::common::{Cluster, Reply, Request, Rng, STEADY, Server, insist, send, setting, status};
@@ -49,7 +48,6 @@ async fn only_member(server: &Server) -> u64 {
 /// in its log, whether or not it has heard that it was committed.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn one_of_three_goes_on_with_all_that_was_acknowledged() {
-    let _calm = calm().await;
     let mut rng = Rng::new(setting("KEELSON_KILL_SEED", 1));
     let mut cluster = Cluster::start_with(3, &[STEADY]);
     let leader = cluster.leader().await;
@@ -125,7 +123,6 @@ async fn one_of_three_goes_on_with_all_that_was_acknowledged() {
 /// A removal that could not be finished left a joint configuration at the end of the log.
 #[tokio::test]
 async fn a_change_half_done_does_not_come_back() {
-    let _calm = calm().await;
     let mut cluster = Cluster::start_with(3, &["--strict-reconfig-check=false", STEADY]);
     let leader = cluster.leader().await;
     cluster.servers.rotate_left(leader);
@@ -158,9 +155,8 @@ async fn a_change_half_done_does_not_come_back() {
 
 #[tokio::test]
 async fn nothing_is_made_of_nothing() {
-    let _calm = calm().await;
     let mut empty = Cluster::prepare(1, &[FLAG]).servers.remove(0);
     let refused = empty.try_launch().expect_err("it must not start");
-    assert!(refused.log.contains("holds none"), "{}", refused.log);
+    assert!(refused.log.contains("has none"), "{}", refused.log);
     assert!(!empty.data_dir.join("member").exists(), "nothing was made");
 }

@@ -11,7 +11,6 @@ use keelson_api::v3lockpb::LockRequest;
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::task::JoinHandle;
 
-use super::calm;
 use super::common::requests::{get, put};
 use super::common::{
     Cluster, Reply, Request, START_BOUND, STEADY, etcd_program, insist, now, within,
@@ -37,7 +36,6 @@ impl Holder {
             .args(["--dial-timeout=60s", &format!("--endpoints=127.0.0.1:{port}")])
             .args(["lock", &format!("--ttl={TTL}"), name])
             .env_clear()
-            .env("ETCDCTL_API", "3")
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
             .stderr(Stdio::null())
@@ -84,7 +82,6 @@ fn heir(client: &Client, lease: i64, name: &'static str) -> JoinHandle<std::time
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_holder_that_stands_still_or_is_cut_off_loses_its_lock_in_time() {
-    let _calm = calm().await;
     let cluster = Cluster::start_with(3, &[STEADY]);
     let leader = cluster.leader().await;
     let follower = &cluster.servers[(leader + 1) % 3];

@@ -3,7 +3,6 @@
 use std::process::Command;
 use std::time::Duration;
 
-use super::calm;
 use super::common::requests::put;
 use super::common::{Cluster, Request, STEADY, send};
 use super::leadership::STOP_BOUND;
@@ -13,7 +12,6 @@ const WATCHED: Duration = Duration::from_secs(2);
 
 #[tokio::test]
 async fn a_member_with_another_token_stays_outside() {
-    let _calm = calm().await;
     let mut cluster = Cluster::prepare(3, &[]);
     cluster.servers[2].flags = vec!["--initial-cluster-token=another".to_owned()];
     cluster.servers.iter_mut().for_each(super::common::Server::spawn);
@@ -33,7 +31,6 @@ async fn a_member_with_another_token_stays_outside() {
 
 #[tokio::test]
 async fn the_data_of_another_member_is_refused() {
-    let _calm = calm().await;
     let mut cluster = Cluster::start(3);
     send(&cluster.servers[0].client().await, &Request::Put(put("k", "v"))).await.unwrap();
     cluster.check_same_data().await;
@@ -53,7 +50,6 @@ async fn the_data_of_another_member_is_refused() {
 /// Under its old id it would break the promises that its votes and entries were.
 #[tokio::test]
 async fn a_member_that_lost_its_data_is_refused() {
-    let _calm = calm().await;
     let mut cluster = Cluster::start(3);
     cluster.servers[1].kill();
     std::fs::remove_dir_all(&cluster.servers[1].data_dir).unwrap();
@@ -67,7 +63,6 @@ async fn a_member_that_lost_its_data_is_refused() {
 /// What it had acknowledged since is lost with the newer one, and the others still have it.
 #[tokio::test]
 async fn an_older_copy_of_a_members_data_is_brought_up_to_date() {
-    let _calm = calm().await;
     let mut cluster = Cluster::start_with(3, &[STEADY]);
     let leader = cluster.leader().await;
     let client = cluster.servers[leader].client().await;
@@ -90,7 +85,6 @@ async fn an_older_copy_of_a_members_data_is_brought_up_to_date() {
 
 #[tokio::test]
 async fn nobody_joins_who_was_not_added() {
-    let _calm = calm().await;
     let cluster = Cluster::start(3);
     let mut stranger = cluster.joiner("stranger");
     let refused = stranger.try_launch().expect_err("it must not start");

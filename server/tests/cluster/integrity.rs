@@ -23,7 +23,6 @@ use super::common::{
     status, within,
 };
 use super::membership::{END_BOUND, removed};
-use super::{busy, calm};
 
 /// What is promised: found, and healed, in this time.
 const FOUND_WITHIN: Duration = Duration::from_secs(60);
@@ -243,7 +242,6 @@ async fn check_quarantined(server: &Server) {
 
 /// A byte changes in a member's table while the cluster serves.
 async fn a_flip_is_found_and_healed(leads: bool) {
-    let _busy = busy().await;
     let cluster = filled(3, &[SLOW_HEALING]).await;
     cluster.servers.iter().for_each(wait_scrubbed);
     let leader = cluster.leader().await;
@@ -307,7 +305,6 @@ async fn a_flip_on_the_leaders_disk_is_found_and_healed() {
 /// open; and a quarantine that is cut short by the end of the process.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn damage_done_to_a_stopped_member_is_healed_by_its_start() {
-    let _calm = calm().await;
     let mut cluster = filled(3, &[]).await;
     let leader = cluster.leader().await;
     let victim = (leader + 1) % 3;
@@ -362,7 +359,6 @@ const SHORT_LOG: &[&str] = &[
 /// The folder of a store is lost, and then a sector of one. Who has been removed meanwhile gets no other.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_store_that_is_lost_is_healed_by_the_start() {
-    let _calm = calm().await;
     let mut cluster = Cluster::start_with(3, SHORT_LOG);
     let client = cluster.servers[0].client().await;
     fill(&client).await;
@@ -422,7 +418,6 @@ fn plant_divergence(server: &Server) {
 /// Data that differs though no byte is damaged: the member that has it is told by its start.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn data_that_differs_is_found_before_it_is_served() {
-    let _calm = calm().await;
     let mut cluster = filled(3, &[SLOW_HEALING]).await;
     let leader = cluster.leader().await;
     let victim = (leader + 1) % 3;
@@ -469,7 +464,6 @@ async fn data_that_differs_is_found_before_it_is_served() {
 /// Who is alone cannot heal, and serves nobody; nor does its next start.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_lone_member_that_is_damaged_serves_nobody_and_says_why() {
-    let _calm = calm().await;
     let mut server = Server::start(Kind::subject());
     fill(&server.client().await).await;
     server.terminate(START_BOUND).unwrap();
@@ -494,7 +488,6 @@ async fn a_lone_member_that_is_damaged_serves_nobody_and_says_why() {
 /// A sealed segment of the log: the store has what was in it, so it just goes.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_damaged_segment_of_the_log_is_dropped() {
-    let _calm = calm().await;
     let mut server = Server::start_with(Kind::subject(), &["--keelson-wal-segment-bytes=4194304"]);
     let client = server.client().await;
     let large = vec![7_u8; 100_000];

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use super::busy;
 use super::checker::Checker;
 use super::common::{Cluster, Rng, setting};
 use super::history::History;
@@ -39,7 +38,6 @@ pub(super) async fn check(cluster: &Cluster, checker: &mut Checker, ops: &[Op], 
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_may_die_at_any_moment() {
-    let _busy = busy().await;
     let seed = setting("KEELSON_KILL_SEED", 1);
     let mut rng = Rng::new(seed);
     let mut cluster = Cluster::start(3);
@@ -69,7 +67,6 @@ async fn a_member_may_die_at_any_moment() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn all_members_may_die_at_once() {
-    let _busy = busy().await;
     let seed = setting("KEELSON_KILL_SEED", 1);
     let mut rng = Rng::new(seed);
     let mut cluster = Cluster::start(3);

@@ -16,7 +16,6 @@ use super::history::History;
 use super::integrity::metric;
 use super::link::Link;
 use super::load::Load;
-use super::{busy, calm};
 
 /// The limit for a stop, including the leadership transfer and open requests.
 pub(super) const STOP_BOUND: Duration = Duration::from_secs(5);
@@ -29,7 +28,6 @@ const IDLE: Duration = Duration::from_secs(1);
 
 #[tokio::test]
 async fn leadership_moves_when_it_is_told_to() {
-    let _calm = calm().await;
     let cluster = Cluster::start_with(3, &[STEADY]);
     let leader = cluster.leader().await;
     let mut ids = Vec::new();
@@ -62,20 +60,17 @@ async fn leadership_moves_when_it_is_told_to() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_rolling_restart_fails_no_request() {
-    let _busy = busy().await;
     roll(3).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_rolling_restart_of_five_fails_no_request() {
-    let _busy = busy().await;
     roll(5).await;
 }
 
 /// One follower hears of the new leader late, and is still forwarding writes when the old one exits.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_that_stops_loses_no_forwarded_write() {
-    let _busy = busy().await;
     let mut cluster = Cluster::prepare(5, &[STEADY]);
     let mut links = Vec::new();
     for server in &mut cluster.servers {
@@ -118,7 +113,6 @@ async fn a_leader_that_stops_loses_no_forwarded_write() {
 
 #[tokio::test]
 async fn elections_and_outages_are_logged() {
-    let _calm = calm().await;
     let mut cluster = Cluster::prepare(3, &[]);
     cluster.servers[0].spawn();
     for line in ["peer is unreachable", "not serving clients yet", "no leader: writes"] {
@@ -164,7 +158,6 @@ async fn roll(members: usize) {
 /// have to wait for others is told at once.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_that_stops_answers_what_it_was_asked() {
-    let _calm = calm().await;
     // Nobody else leads before this one goes on.
     let mut cluster = Cluster::start_with(3, &["--election-timeout=10000"]);
     let leader = cluster.leader().await;
@@ -196,7 +189,6 @@ async fn a_member_that_stops_answers_what_it_was_asked() {
 /// A leader that stood still wakes up and does not know that another leads.
 #[tokio::test]
 async fn a_leader_that_was_stopped_reads_nothing_stale() {
-    let _calm = calm().await;
     let cluster = Cluster::start(3);
     for round in 0..3 {
         let old = cluster.leader().await;

@@ -10,7 +10,6 @@ use rustix::process::Signal;
 use tokio::task::JoinHandle;
 use tonic::Code;
 
-use super::calm;
 use super::common::requests::{get, put};
 use super::common::{Cluster, Reply, Request, START_BOUND, STEADY, insist, now, send, within};
 
@@ -86,7 +85,6 @@ pub(super) async fn until_gone(client: &Client, id: i64) {
 
 #[tokio::test]
 async fn any_member_answers_for_leases() {
-    let _calm = calm().await;
     let cluster = Cluster::start_with(3, &[STEADY]);
     let clients = cluster.clients().await;
     for (number, client) in clients.iter().enumerate() {
@@ -112,7 +110,6 @@ async fn any_member_answers_for_leases() {
 /// renewed through the others stays.
 #[tokio::test]
 async fn a_lease_outlives_its_leader_but_not_itself() {
-    let _calm = calm().await;
     let mut cluster = Cluster::start_with(3, &[STEADY]);
     let leader = cluster.leader().await;
     let others = [(leader + 1) % 3, (leader + 2) % 3];
@@ -138,7 +135,6 @@ async fn a_lease_outlives_its_leader_but_not_itself() {
 /// by its clock, while clients have renewed them at the next leader.
 #[tokio::test]
 async fn a_leader_that_was_stopped_revokes_nothing() {
-    let _calm = calm().await;
     let cluster = Cluster::start_with(3, &[STEADY]);
     for id in [1, 2] {
         let old = cluster.leader().await;
@@ -166,7 +162,6 @@ async fn a_leader_that_was_stopped_revokes_nothing() {
 /// Leases and what hangs on them outlive all members, too.
 #[tokio::test]
 async fn leases_survive_the_death_of_all() {
-    let _calm = calm().await;
     let mut cluster = Cluster::start_with(3, &[STEADY]);
     let client = cluster.servers[0].client().await;
     grant(&client, 1, 1000).await;

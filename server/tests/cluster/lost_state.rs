@@ -5,7 +5,6 @@ use std::path::{Path, PathBuf};
 
 use keelson_api::etcdserverpb::RangeRequest;
 
-use super::calm;
 use super::common::requests::{all, put};
 use super::common::{
     Cluster, Kind, Reply, Request, START_BOUND, STEADY, Server, copy, insist, poll, remove, status,
@@ -67,7 +66,6 @@ async fn count(server: &Server) -> i64 {
 }
 
 async fn check_every_combination(members: usize) {
-    let _calm = calm().await;
     // The foreign WAL and store have the same ids and a longer log. The foreign identity has other ids.
     let mut cluster = Cluster::start_with(members, &SMALL_WAL);
     write(&cluster.servers[0], 100..130).await;
@@ -127,7 +125,6 @@ async fn a_member_of_three_starts_only_with_its_own_current_state() {
 
 #[tokio::test]
 async fn an_unmounted_wal_is_refused_before_the_first_flush() {
-    let _calm = calm().await;
     let mut server = Server::start_with(Kind::Keelson, &["--wal-dir=mounted"]);
     write(&server, 0..5).await;
     server.kill();
@@ -146,7 +143,6 @@ async fn an_unmounted_wal_is_refused_before_the_first_flush() {
 /// Its store was last flushed when the peer URL still belonged to the member that it replaced.
 #[tokio::test]
 async fn a_replaced_member_restarts_after_a_crash() {
-    let _calm = calm().await;
     let mut cluster = Cluster::start_with(3, &[STEADY]);
     let mut server = cluster.servers.remove(2);
     write(&server, 0..5).await;
@@ -169,7 +165,6 @@ async fn a_replaced_member_restarts_after_a_crash() {
 /// Both histories have the same cluster id, and the same log ids at their start.
 #[tokio::test]
 async fn a_majority_that_is_bootstrapped_again_does_not_merge_with_the_old_member() {
-    let _calm = calm().await;
     let mut cluster = Cluster::start(3);
     write(&cluster.servers[2], 0..5).await;
     cluster.kill();
@@ -189,7 +184,6 @@ async fn a_majority_that_is_bootstrapped_again_does_not_merge_with_the_old_membe
 /// A complete old copy looks like a member that was down. The member with the newer data notices.
 #[tokio::test]
 async fn a_member_stops_and_keeps_its_data_if_the_majority_was_rolled_back() {
-    let _calm = calm().await;
     let mut cluster = Cluster::start(3);
     cluster.kill();
     cluster.servers.iter().for_each(|server| copy(&member(server), &Part::Stale.saved(server)));
@@ -222,7 +216,6 @@ fn corrupt_second_segment(server: &Server) {
 
 #[tokio::test]
 async fn a_leader_with_a_corrupt_old_segment_sends_a_snapshot() {
-    let _calm = calm().await;
     let mut cluster = Cluster::start_with(3, &SMALL_WAL);
     let mut away = cluster.servers.remove(2);
     away.terminate(START_BOUND).unwrap();
@@ -240,7 +233,6 @@ async fn a_leader_with_a_corrupt_old_segment_sends_a_snapshot() {
 
 #[tokio::test]
 async fn a_corrupt_old_segment_is_dropped_at_start_only_if_the_store_has_its_entries() {
-    let _calm = calm().await;
     let mut server = Server::start_with(Kind::Keelson, &SMALL_WAL);
     write(&server, 0..30).await;
     server.kill();

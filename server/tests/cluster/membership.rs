@@ -9,7 +9,6 @@ use keelson_api::etcdserverpb::{
 use rustix::process::Signal;
 use tonic::{Code, Status};
 
-use super::calm;
 use super::common::requests::{get, put};
 use super::common::{
     Cluster, Kind, Reply, Request, START_BOUND, STEADY, Server, insist, now, send, status,
@@ -135,7 +134,6 @@ pub(super) fn votes(log: &str, id: u64) -> bool {
 
 #[tokio::test]
 async fn one_member_grows_to_three() {
-    let _calm = calm().await;
     let mut cluster = Cluster::start_with(1, &[STEADY]);
     let client = cluster.servers[0].client().await;
     insist(&client, &Request::Put(put("k", "v"))).await.unwrap();
@@ -168,7 +166,6 @@ async fn one_member_grows_to_three() {
 
 #[tokio::test]
 async fn learners_are_promoted_when_they_are_ready() {
-    let _calm = calm().await;
     let cluster = Cluster::start_with(3, &[STEADY]);
     // Any member may be asked.
     let asked = &cluster.servers[(cluster.leader().await + 1) % 3];
@@ -212,7 +209,6 @@ async fn learners_are_promoted_when_they_are_ready() {
 /// A learner that stands still falls behind, and is not promoted before it is back.
 #[tokio::test]
 async fn a_learner_that_lags_is_not_promoted() {
-    let _calm = calm().await;
     let cluster = Cluster::start_with(3, &[STEADY]);
     let asked = &cluster.servers[cluster.leader().await];
     let mut new = cluster.joiner("learner");
@@ -232,7 +228,6 @@ async fn a_learner_that_lags_is_not_promoted() {
 
 #[tokio::test]
 async fn who_is_removed_ends_and_never_returns() {
-    let _calm = calm().await;
     let mut cluster = Cluster::start_with(3, &[STEADY]);
     let leader = cluster.leader().await;
     // A follower first, then whoever leads the two that are left.
@@ -264,7 +259,6 @@ async fn who_is_removed_ends_and_never_returns() {
 
 #[tokio::test]
 async fn strict_checks_protect_the_quorum() {
-    let _calm = calm().await;
     let mut cluster = Cluster::start_with(3, &[STEADY]);
     let leader = cluster.leader().await;
     let (down, up) = ((leader + 1) % 3, (leader + 2) % 3);
@@ -287,7 +281,6 @@ async fn strict_checks_protect_the_quorum() {
 
 #[tokio::test]
 async fn a_member_moves_to_another_address() {
-    let _calm = calm().await;
     let mut cluster = Cluster::start_with(3, &[STEADY]);
     let leader = cluster.leader().await;
     let moved = (leader + 1) % 3;
@@ -307,7 +300,6 @@ async fn a_member_moves_to_another_address() {
 
 #[tokio::test]
 async fn a_member_list_too_large_for_the_wal_is_rejected() {
-    let _calm = calm().await;
     let flags = [
         "--keelson-wal-segment-bytes=1048576",
         "--max-request-bytes=500000",

@@ -13,7 +13,6 @@ use tonic::Code;
 use super::common::requests::{get, put};
 use super::common::{Cluster, Reply, Request, STEADY, insist, send, setting, status, within};
 use super::membership::{remove, removed, text};
-use super::{busy, calm};
 
 /// How long the leader stands still.
 const STANDSTILL: Duration = Duration::from_secs(10);
@@ -117,7 +116,6 @@ async fn read(client: Client, newest: Arc<AtomicI64>) -> bool {
 /// Whoever woke up has requests in its sockets that were sent while others went on.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_read_is_stale_whoever_stands_still() {
-    let _busy = busy().await;
     let cluster = Cluster::start(3);
     for _ in 0..setting("KEELSON_CLUSTER_ROUNDS", 1) {
         let leader = cluster.leader().await;
@@ -150,7 +148,6 @@ async fn no_read_is_stale_whoever_stands_still() {
 /// The leader has not noticed that one is down when it is to remove the other.
 #[tokio::test]
 async fn a_removal_that_would_cost_the_quorum_is_refused_at_once() {
-    let _calm = calm().await;
     let cluster = Cluster::start_with(3, &[STEADY]);
     let leader = cluster.leader().await;
     let (down, up) = ((leader + 1) % 3, (leader + 2) % 3);

@@ -9,7 +9,6 @@ use rustix::process::Signal;
 use tokio::task::JoinHandle;
 use tonic::{Code, Status};
 
-use super::calm;
 use super::common::requests::{delete, get, put, range};
 use super::common::{
     Cluster, Reply, Request, START_BOUND, STEADY, http_request, insist, now, send, status, within,
@@ -20,7 +19,6 @@ const REQUEST_BOUND: Duration = Duration::from_secs(20);
 
 #[tokio::test]
 async fn a_minority_refuses_what_it_cannot_know() {
-    let _calm = calm().await;
     let mut cluster = Cluster::start(3);
     let client = cluster.servers[0].client().await;
     send(&client, &Request::Put(put("k", "v"))).await.unwrap();
@@ -66,7 +64,6 @@ async fn send_it(client: &Client, request: Request) -> super::common::Outcome {
 /// Whoever asked for it was told that it takes too long, and waits for nothing any more.
 #[tokio::test]
 async fn a_place_in_a_queue_that_comes_too_late_is_given_back() {
-    let _calm = calm().await;
     let cluster = Cluster::start_with(2, &[STEADY]);
     let leader = cluster.leader().await;
     let client = cluster.servers[leader].client().await;
@@ -106,7 +103,6 @@ async fn queued(client: &Client, count: usize) {
 /// Each of them knows that it does not hold the place, and neither knows it of the other.
 #[tokio::test]
 async fn a_place_that_calls_at_two_members_have_left_holds_up_nobody() {
-    let _calm = calm().await;
     let cluster = Cluster::start_with(2, &[STEADY]);
     let leader = cluster.leader().await;
     let other = &cluster.servers[1 - leader];
@@ -138,7 +134,6 @@ async fn a_place_that_calls_at_two_members_have_left_holds_up_nobody() {
 /// One of three is enough to lose without anybody noticing for long.
 #[tokio::test]
 async fn two_of_three_go_on() {
-    let _calm = calm().await;
     let mut cluster = Cluster::start(3);
     let leader = cluster.leader().await;
     cluster.servers[leader].kill();

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use super::busy;
 use super::checker::Checker;
 use super::common::{Cluster, Rng, STEADY, Server, setting, status};
 use super::history::History;
@@ -60,7 +59,6 @@ impl Watch {
 /// No request of a client of a member that stays fails at any time.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn one_becomes_five_and_five_become_three() {
-    let _busy = busy().await;
     let mut rng = Rng::new(setting("KEELSON_KILL_SEED", 1));
     let mut cluster = Cluster::start_with(1, &[STEADY]);
     let mut watch = Watch { checker: Checker::new(), told: 0 };

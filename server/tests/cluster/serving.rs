@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use keelson_api::etcdserverpb::{MemberListRequest, RangeRequest};
 
-use super::calm;
 use super::common::requests::{all, get, put};
 use super::common::{Cluster, Reply, Request, http_request, send, status};
 
@@ -13,7 +12,6 @@ const HEAD_START: Duration = Duration::from_millis(300);
 
 #[tokio::test]
 async fn members_start_in_any_order_and_serve_all_clients() {
-    let _calm = calm().await;
     let mut cluster = Cluster::prepare(3, &[]);
     for number in [2, 0, 1] {
         cluster.servers[number].spawn();
@@ -41,7 +39,6 @@ async fn members_start_in_any_order_and_serve_all_clients() {
 
 #[tokio::test]
 async fn all_members_list_the_same_members() {
-    let _calm = calm().await;
     let cluster = Cluster::start(3);
     let mut lists = Vec::new();
     for (server, client) in cluster.servers.iter().zip(cluster.clients().await) {
@@ -71,7 +68,6 @@ async fn all_members_list_the_same_members() {
 
 #[tokio::test]
 async fn a_follower_that_was_away_catches_up() {
-    let _calm = calm().await;
     let mut cluster = Cluster::start(3);
     let leader = cluster.leader().await;
     let follower = (leader + 1) % 3;

@@ -19,7 +19,6 @@ use keelson_api::health::health_check_response::ServingStatus;
 use rustix::process::Signal;
 use tonic::{Code, Streaming};
 
-use super::busy;
 use super::common::requests::{get, put};
 use super::common::{
     Cluster, Reply, Request, Rng, START_BOUND, STEADY, Server, http_request, insist, now, poll,
@@ -162,7 +161,6 @@ fn stores(server: &Server) -> Vec<String> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn who_was_away_for_a_while_catches_up_from_the_log() {
-    let _busy = busy().await;
     let mut cluster = Cluster::start_with(3, &[STEADY]);
     let leader = cluster.leader().await;
     let away = (leader + 1) % 3;
@@ -178,7 +176,6 @@ async fn who_was_away_for_a_while_catches_up_from_the_log() {
 /// A paused process keeps its connections, and so does one whose store is replaced.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_snapshot_arrives_under_open_connections() {
-    let _busy = busy().await;
     let cluster = Cluster::start_with(3, SHORT_LOG);
     let leader = cluster.leader().await;
     let (paused, other) = (&cluster.servers[(leader + 1) % 3], &cluster.servers[(leader + 2) % 3]);
@@ -232,7 +229,6 @@ async fn check_far_behind(server: &Server, client: &Client) {
 /// another member, and has written nothing; who need not wait is answered.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nobody_waits_for_a_member_that_is_far_behind() {
-    let _busy = busy().await;
     let mut cluster = Cluster::prepare(3, &[SHORT_LOG, &[STEADY]].concat());
     let (slow, quick, behind) = (0, 1, 2);
     // From this one it would take minutes.
@@ -264,7 +260,6 @@ async fn nobody_waits_for_a_member_that_is_far_behind() {
 /// Who sends or receives a snapshot may die at any moment of it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_snapshot_survives_kills_of_both_ends() {
-    let _busy = busy().await;
     let mut flags = SHORT_LOG.to_vec();
     // About two seconds for all of it.
     flags.push("--keelson-snapshot-bytes-per-second=15000000");
@@ -314,7 +309,6 @@ async fn a_snapshot_survives_kills_of_both_ends() {
 /// A member whose disk is gone is removed, and comes back as a new one with an empty disk.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_wiped_member_is_replaced() {
-    let _busy = busy().await;
     let mut cluster = Cluster::start_with(3, &[SHORT_LOG, &[STEADY]].concat());
     let leader = cluster.leader().await;
     let (wiped, other) = ((leader + 1) % 3, (leader + 2) % 3);

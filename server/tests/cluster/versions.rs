@@ -7,7 +7,6 @@ use keelson_api::etcdserverpb::DowngradeRequest;
 use keelson_api::etcdserverpb::downgrade_request::DowngradeAction;
 use tonic::Code;
 
-use super::calm;
 use super::common::{Cluster, Kind, START_BOUND, STEADY, Server, http_request, now, poll, status};
 
 type Answer = Result<String, (Code, String)>;
@@ -50,7 +49,6 @@ async fn wait_downgrade(cluster: &Cluster, target: &str) {
 
 #[tokio::test]
 async fn members_agree_on_a_version_and_keep_it() {
-    let _calm = calm().await;
     let mut cluster = Cluster::start(3);
     for restarted in [false, true] {
         if restarted {
@@ -72,7 +70,6 @@ async fn members_agree_on_a_version_and_keep_it() {
 
 #[tokio::test]
 async fn a_downgrade_is_begun_and_called_off() {
-    let _calm = calm().await;
     let mut cluster = Cluster::start_with(3, &[STEADY]);
     cluster.servers.iter().for_each(wait_agreed);
     let [validate, enable, cancel] =

@@ -25,14 +25,12 @@ use super::follow::Watching;
 use super::lease::{TTL, renewing};
 use super::scene::{ALL, DEAF, PROGRESS, Scene, check_proved, with_link};
 use super::snapshot::{REPLACED, SHORT_LOG, leave_behind};
-use super::{busy, calm};
 
 /// Requests of all writers together that are enough to tell watchers of.
 const ENOUGH: u64 = 400;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn who_goes_on_where_it_was_misses_nothing_whoever_dies() {
-    let _busy = busy().await;
     let mut scene = Scene::of(Cluster::start_with(3, &[PROGRESS]));
     scene.follow();
     for _ in 0..setting("KEELSON_CLUSTER_ROUNDS", 1) {
@@ -68,7 +66,6 @@ async fn who_goes_on_where_it_was_misses_nothing_whoever_dies() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn w4_a_member_that_was_cut_off_until_its_snapshot_repeats_and_loses_nothing() {
-    let _busy = busy().await;
     let flags = [SHORT_LOG, &[PROGRESS]].concat();
     let (cluster, link) = with_link(&flags).await;
     let mut scene = Scene::of(cluster);
@@ -180,7 +177,6 @@ const SLOW_FLAGS: &[&str] = &["--keelson-memory-budget-bytes=67108864", STEADY];
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn w5_a_slow_reader_is_told_everything_or_what_is_gone() {
-    let _busy = busy().await;
     let cluster = Cluster::start_with(3, SLOW_FLAGS);
     let clients = cluster.clients().await;
     let mut book = Book::new();
@@ -241,7 +237,6 @@ async fn w5_a_slow_reader_is_told_everything_or_what_is_gone() {
 /// Some of what is asked for lies in the future of all members, some only in that of one that lags.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn w8_a_watch_from_the_future_begins_there_on_every_member() {
-    let _calm = calm().await;
     let (cluster, link) = with_link(&[PROGRESS]).await;
     let clients = cluster.clients().await;
     let mut book = Book::new();
@@ -295,7 +290,6 @@ async fn w8_a_watch_from_the_future_begins_there_on_every_member() {
 /// told whole or not at all.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn w10_what_a_lease_took_at_once_is_told_at_once() {
-    let _calm = calm().await;
     let mut cluster = Cluster::start_with(3, &[STEADY]);
     let mut book = Book::new();
     let clients = cluster.clients().await;

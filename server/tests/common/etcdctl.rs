@@ -31,7 +31,7 @@ pub fn etcdctl(server: &Server, args: &[String], stdin: &str) -> CtlOutput {
     let mut command = Command::new(etcd_program("etcdctl"));
     command.args(patient(args)).args(args).env_clear();
     command.env("ETCDCTL_ENDPOINTS", server.endpoint());
-    run(command, stdin)
+    output(command, stdin)
 }
 
 /// Runs etcdctl against several endpoints; named by a flag, because some commands that ask all
@@ -39,7 +39,7 @@ pub fn etcdctl(server: &Server, args: &[String], stdin: &str) -> CtlOutput {
 pub fn etcdctl_on(endpoints: &str, args: &[String]) -> CtlOutput {
     let mut command = Command::new(etcd_program("etcdctl"));
     command.arg(format!("--endpoints={endpoints}")).args(patient(args)).args(args).env_clear();
-    run(command, "")
+    output(command, "")
 }
 
 /// The same, started in a folder.
@@ -47,12 +47,7 @@ pub fn etcdctl_in(folder: &Path, endpoints: &str, args: &[String]) -> CtlOutput 
     let mut command = Command::new(etcd_program("etcdctl"));
     command.arg(format!("--endpoints={endpoints}")).args(patient(args)).args(args);
     command.env_clear().current_dir(folder);
-    run(command, "")
-}
-
-fn run(mut command: Command, stdin: &str) -> CtlOutput {
-    command.env("ETCDCTL_API", "3");
-    output(command, stdin)
+    output(command, "")
 }
 
 /// What a command does with an input.

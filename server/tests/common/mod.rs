@@ -36,5 +36,5 @@ pub use outcome::{Outcome, Reply, Request, canonical, insist, send};
 pub use ports::free_port;
 pub use raw_grpc::{RawReply, grpc_frame, open_h2, open_h2_with, raw_grpc};
 pub use rng::Rng;
-pub use server::{Kind, Refused, Server, etcd_program};
+pub use server::{Kind, Refused, Server, etcd_program, etcd35_program};
 pub use wait::{START_BOUND, now, poll, setting, within};

@@ -176,6 +176,10 @@ fn txn(request: &TxnRequest, response: &mut TxnResponse) {
 fn range(request: &RangeRequest, response: &mut RangeResponse) {
     anonymous(&mut response.header);
     let Ok(target) = SortTarget::try_from(request.sort_target) else { return };
+    if request.keys_only && target != SortTarget::Value {
+        // A documented difference: etcd serves these from its index, which lacks the lease.
+        response.kvs.iter_mut().for_each(|kv| kv.lease = 0);
+    }
     let field = |kv: &KeyValue| -> Vec<u8> {
         match target {
             SortTarget::Key => kv.key.to_vec(),

@@ -7,16 +7,11 @@ use std::os::unix::net::{SocketAddr, UnixListener};
 use std::sync::Mutex;
 
 /// Ports are taken from below the range that systems use for outgoing connections, so that nothing
-/// grabs the port of a server that is being restarted. Nor does the other program of tests, which may
-/// run at the same time: each has so many of its own.
-const COUNT: u16 = 10_000;
+/// grabs the port of a server that is being restarted.
+const PORTS: Range<u16> = 12_000..32_000;
 
-/// Nor does another run of the same program: a process takes so many at a time for itself.
+/// Test processes run concurrently. Each claims this many ports at a time.
 const BLOCK: u16 = 100;
-
-fn lowest() -> u16 {
-    if env!("CARGO_CRATE_NAME").starts_with("cluster") { 22_000 } else { 12_000 }
-}
 
 /// Ports that no other process takes, until this one ends.
 struct Claim {
@@ -28,13 +23,16 @@ struct Claim {
 static CLAIMS: Mutex<Vec<Claim>> = Mutex::new(Vec::new());
 
 fn claim() -> Claim {
-    for first in (lowest()..lowest() + COUNT).step_by(usize::from(BLOCK)) {
+    // Starting at a block chosen by pid avoids reusing the ports of the test that just ended.
+    let blocks = PORTS.step_by(usize::from(BLOCK));
+    let count = blocks.len();
+    for first in blocks.cycle().skip(std::process::id() as usize % count).take(count) {
         let name = SocketAddr::from_abstract_name(format!("keelson-test-ports-{first}")).unwrap();
         if let Ok(name) = UnixListener::bind_addr(&name) {
             return Claim { left: first..first + BLOCK, _name: name };
         }
     }
-    panic!("no port from {} on is left", lowest());
+    panic!("all ports in {PORTS:?} are claimed");
 }
 
 /// A port that nobody listens on.

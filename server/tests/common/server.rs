@@ -26,7 +26,10 @@ const TAIL_BYTES: usize = 4000;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
     Keelson,
+    /// etcd 3.7, the reference.
     Etcd,
+    /// etcd 3.5, whose output formats the JSON gateway and the command-line tools keep.
+    Etcd35,
 }
 
 impl Kind {
@@ -44,14 +47,24 @@ impl Kind {
             Self::Keelson => std::env::var_os("KEELSON_TEST_BINARY")
                 .map_or_else(|| env!("CARGO_BIN_EXE_keelson").into(), PathBuf::from),
             Self::Etcd => etcd_program("etcd"),
+            Self::Etcd35 => etcd35_program("etcd"),
         }
     }
 }
 
 /// A program of the etcd release that is compared with.
 pub fn etcd_program(name: &str) -> PathBuf {
-    let folder = std::env::var_os("KEELSON_ETCD_DIR")
-        .expect("KEELSON_ETCD_DIR is not set; run the tests through .ci/setup");
+    program_in("KEELSON_ETCD_DIR", name)
+}
+
+/// A binary of [`Kind::Etcd35`].
+pub fn etcd35_program(name: &str) -> PathBuf {
+    program_in("KEELSON_ETCD35_DIR", name)
+}
+
+fn program_in(variable: &str, name: &str) -> PathBuf {
+    let folder = std::env::var_os(variable)
+        .unwrap_or_else(|| panic!("{variable} is not set; run the tests through .ci/setup"));
     PathBuf::from(folder).join(name)
 }
 
@@ -126,6 +139,10 @@ impl Server {
     /// Real etcd to compare with, without the cost of its syncs.
     pub fn etcd() -> Self {
         Self::start_with(Kind::Etcd, &["--unsafe-no-fsync"])
+    }
+
+    pub fn etcd35() -> Self {
+        Self::start_with(Kind::Etcd35, &["--unsafe-no-fsync"])
     }
 
     /// Starts the process and waits until it serves.

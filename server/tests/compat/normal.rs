@@ -134,27 +134,35 @@ impl Names {
     fn cells(&self, command: &Command, text: &str) -> String {
         // Columns of `endpoint status`: endpoint, id, version, size, leader, learner, term, index,
         // applied index, errors. Rulers and padding depend on the widths of the cells.
+        // etcdctl 3.7 has 16: storage version follows version; size in use, percentage and quota follow
+        // size; two downgrade columns come last.
+        let text = &text.replace('│', "|");
+        let is_37 = text.lines().any(|line| line.matches(['|', ',']).count() >= 15);
         let masked: &[usize] = match () {
+            () if command.starts_with(&["endpoint", "status"]) && is_37 => {
+                &[1, 4, 5, 6, 10, 11, 12]
+            }
             () if command.starts_with(&["endpoint", "status"]) => &[1, 2, 3, 6, 7, 8],
             () if command.starts_with(&["endpoint", "hashkv"]) => &[1],
             () if command.starts_with(&["endpoint", "health"]) => &[2],
             () if command.starts_with(&["member", "list"]) => &[0],
             () => return self.text(text),
         };
-        let lines = text.lines().filter(|line| !line.starts_with('+')).map(|line| {
-            let cells: Vec<&str> = match line.trim().strip_prefix('|') {
-                Some(row) => row.trim_end_matches('|').split('|').map(str::trim).collect(),
-                None => line.split(", ").collect(),
-            };
-            let upper = |cell: &&str| **cell == cell.to_uppercase();
-            let is_heading =
-                cells.iter().all(|cell| upper(cell) && cell.contains(char::is_alphabetic));
-            let cell = |(column, cell): (usize, &&str)| {
-                let hidden = masked.contains(&column) && !is_heading && !cell.is_empty();
-                if hidden { "<masked>".to_owned() } else { self.text(cell) }
-            };
-            cells.iter().enumerate().map(cell).collect::<Vec<_>>().join(" | ")
-        });
+        let lines =
+            text.lines().filter(|line| !line.starts_with(['+', '┌', '├', '└'])).map(|line| {
+                let cells: Vec<&str> = match line.trim().strip_prefix('|') {
+                    Some(row) => row.trim_end_matches('|').split('|').map(str::trim).collect(),
+                    None => line.split(", ").collect(),
+                };
+                let upper = |cell: &&str| **cell == cell.to_uppercase();
+                let is_heading =
+                    cells.iter().all(|cell| upper(cell) && cell.contains(char::is_alphabetic));
+                let cell = |(column, cell): (usize, &&str)| {
+                    let hidden = masked.contains(&column) && !is_heading && !cell.is_empty();
+                    if hidden { "<masked>".to_owned() } else { self.text(cell) }
+                };
+                cells.iter().enumerate().map(cell).collect::<Vec<_>>().join(" | ")
+            });
         lines.collect::<Vec<_>>().join("\n")
     }
 }

@@ -61,7 +61,7 @@ fn words(line: &str) -> Vec<String> {
             }
         }
     }
-    assert!(!is_open, "a quote is not closed: {line}");
+    assert!(!is_open, "unterminated quote: {line}");
     if has_word {
         words.push(word);
     }

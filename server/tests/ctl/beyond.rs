@@ -13,7 +13,7 @@ use tokio::net::TcpListener;
 
 use super::clients::{Client, Tail, said};
 use super::common::{
-    Cluster, Kind, START_BOUND, STEADY, Server, etcd_program, grpc_frame, output, patient, poll,
+    Cluster, Kind, START_BOUND, STEADY, Server, etcd35_program, grpc_frame, output, patient, poll,
 };
 
 #[test]
@@ -105,7 +105,7 @@ fn files_are_read_as_by_etcdutl(file: &str) {
         };
         let mut ours = Command::new(env!("CARGO_BIN_EXE_keelson"));
         ours.arg("utl");
-        assert_eq!(run(ours), run(Command::new(etcd_program("etcdutl"))), "{line}");
+        assert_eq!(run(ours), run(Command::new(etcd35_program("etcdutl"))), "{line}");
     }
 }
 
@@ -139,7 +139,6 @@ fn a_mirror_has_what_was_there_and_what_comes() {
 
 #[tokio::test]
 async fn members_come_and_go_and_leadership_moves() {
-    let _room = crate::room().await;
     let cluster = Cluster::start_with(3, &[STEADY]);
     // All of them know who leads.
     cluster.leader().await;
@@ -210,7 +209,6 @@ async fn members_come_and_go_and_leadership_moves() {
 /// Whoever is woken because the cluster stands still asks for just that.
 #[tokio::test]
 async fn all_members_are_found_without_a_quorum() {
-    let _room = crate::room().await;
     let mut cluster = Cluster::start_with(3, &[STEADY]);
     // What the one that stays answers has been applied there, and all that came before.
     assert_eq!(Client::Keelson.line(&cluster.servers[0], "put key value").code, Some(0));
@@ -240,7 +238,7 @@ fn a_link_is_the_client_or_the_tool_for_files() {
     let mut lines = text.lines();
     assert_eq!(lines.next(), Some("etcdctl version: 3.7.1"));
     assert_eq!(lines.next(), Some("API version: 3.7"));
-    let theirs = Command::new(etcd_program("etcdctl")).arg("version").output().unwrap();
+    let theirs = Command::new(etcd35_program("etcdctl")).arg("version").output().unwrap();
     let theirs = String::from_utf8(theirs.stdout).unwrap();
     let shape = |text: &str| {
         text.lines().take(2).map(|l| l.split(": ").next().unwrap().to_owned()).collect::<Vec<_>>()

@@ -4,7 +4,9 @@ use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::sync::{Arc, Mutex};
 
-use super::common::{CtlOutput, START_BOUND, Server, etcd_program, output, patient, poll};
+use super::common::{
+    CtlOutput, START_BOUND, Server, etcd_program, etcd35_program, output, patient, poll,
+};
 use super::normal::Names;
 use super::script;
 
@@ -12,7 +14,9 @@ use super::script;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Client {
     Keelson,
+    /// etcdctl 3.5, whose output formats `keelson ctl` keeps.
     Etcdctl,
+    Etcdctl37,
 }
 
 impl Client {
@@ -20,7 +24,8 @@ impl Client {
     pub(crate) fn command(self) -> Command {
         let mut command = match self {
             Self::Keelson => Command::new(PathBuf::from(env!("CARGO_BIN_EXE_keelson"))),
-            Self::Etcdctl => Command::new(etcd_program("etcdctl")),
+            Self::Etcdctl => Command::new(etcd35_program("etcdctl")),
+            Self::Etcdctl37 => Command::new(etcd_program("etcdctl")),
         };
         if self == Self::Keelson {
             command.arg("ctl");

@@ -21,7 +21,6 @@ use super::hands::{
     BOUND, grant, lock, of_lease, of_ttl, queued, revoke, try_guard, unlock, until_gone, value,
     verify, waiting, write,
 };
-use super::room;
 
 /// Counters, each with a lock.
 const COUNTERS: usize = 8;
@@ -268,7 +267,6 @@ async fn without_the_token_updates_are_lost() {
 /// Leaders stand still and die meanwhile.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn guarded_sections_outlast_leaders() {
-    let _room = room().await;
     let mut cluster = Cluster::start(3);
     let clients = cluster.clients().await;
     let (workers, tally) = workers(&clients, WORKERS, true).await;
@@ -310,7 +308,6 @@ async fn guarded_sections_outlast_leaders() {
 /// A member that stood still while the lock went on answers for now, not for when it fell asleep.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_that_slept_vouches_for_nobody() {
-    let _room = room().await;
     let cluster = Cluster::start_with(3, &[STEADY]);
     let leader = cluster.leader().await;
     let sleeper = (leader + 1) % 3;
@@ -353,7 +350,6 @@ async fn a_member_that_slept_vouches_for_nobody() {
 /// client has gone.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_call_that_ends_late_takes_no_lock_away() {
-    let _room = room().await;
     let cluster = Cluster::start_with(3, &[STEADY]);
     let leader = cluster.leader().await;
     let sleeper = (leader + 1) % 3;

@@ -250,7 +250,7 @@ const ODD: &[&str] = &[
 ];
 
 fn pair() -> [Server; 2] {
-    let etcd = thread::spawn(Server::etcd);
+    let etcd = thread::spawn(Server::etcd35);
     [Server::start(Kind::subject()), etcd.join().unwrap()]
 }
 

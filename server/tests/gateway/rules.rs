@@ -11,7 +11,7 @@ const GROWTH_KB_MAX: u64 = 48 << 10;
 
 #[test]
 fn without_the_gateway_its_paths_are_as_unknown_as_etcds() {
-    for kind in [Kind::subject(), Kind::Etcd] {
+    for kind in [Kind::subject(), Kind::Etcd35] {
         let server = Server::start_with(kind, &["--enable-grpc-gateway=false"]);
         for method in ["GET", "POST"] {
             let response = http_send(&server.endpoint(), method, "/v3/kv/range", "", b"{}");
@@ -24,7 +24,7 @@ fn without_the_gateway_its_paths_are_as_unknown_as_etcds() {
 #[test]
 fn hosts_and_origins_are_as_for_all_of_http() {
     let flags = ["--cors=http://a.example:80", "--host-whitelist=127.0.0.1"];
-    for kind in [Kind::subject(), Kind::Etcd] {
+    for kind in [Kind::subject(), Kind::Etcd35] {
         let server = Server::start_with(kind, &flags);
         let send = |method, headers| {
             http_send(&server.endpoint(), method, "/v3/kv/range", headers, br#"{"key":"YQ=="}"#)
@@ -68,7 +68,7 @@ fn a_large_request_is_refused_and_not_gathered() {
     let grown = peak_kb(&server) - before;
     assert!(grown < GROWTH_KB_MAX, "{grown} kB");
     // What fits into a message, but not into the log, is refused by the service.
-    for kind in [Kind::subject(), Kind::Etcd] {
+    for kind in [Kind::subject(), Kind::Etcd35] {
         let server = Server::start(kind);
         let body = format!(r#"{{"key":"YQ==","value":"{}"}}"#, "a".repeat(2_100_000));
         let response = http_send(&server.endpoint(), "POST", "/v3/kv/put", "", body.as_bytes());

@@ -52,7 +52,7 @@ fn start(kind: Kind) -> Server {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_watch_over_a_websocket_goes_both_ways() {
     let mut said = Vec::new();
-    for kind in [Kind::subject(), Kind::Etcd] {
+    for kind in [Kind::subject(), Kind::Etcd35] {
         let server = start(kind);
         let mut socket = open(&server, "/v3/watch", &[]).await;
         let mut heard = Vec::new();

@@ -80,7 +80,7 @@ fn put(server: &Server, value: &str) {
 
 #[test]
 fn a_watch_over_post_says_what_etcds_says() {
-    let said = [Kind::subject(), Kind::Etcd].map(|kind| {
+    let said = [Kind::subject(), Kind::Etcd35].map(|kind| {
         let server = Server::start(kind);
         put(&server, "MQ==");
         let create =
@@ -150,7 +150,7 @@ const OVERDUE_INSIDE: &str = r#""grpc_code":2,"http_code":500,"message":"context
 
 #[test]
 fn a_deadline_ends_a_stream_with_an_error_line() {
-    let said = [Kind::subject(), Kind::Etcd].map(|kind| {
+    let said = [Kind::subject(), Kind::Etcd35].map(|kind| {
         let server = Server::start(kind);
         let (header, body) = ("Grpc-Timeout: 500m\r\n", br#"{"create_request":{"key":"YQ=="}}"#);
         let ask = || http_send(&server.endpoint(), "POST", "/v3/watch", header, body);
@@ -166,7 +166,7 @@ fn a_deadline_ends_a_stream_with_an_error_line() {
 
 #[test]
 fn a_leader_is_observed() {
-    let said = [Kind::subject(), Kind::Etcd].map(|kind| {
+    let said = [Kind::subject(), Kind::Etcd35].map(|kind| {
         let server = Server::start(kind);
         let post = |path, body: &str| {
             http_send(&server.endpoint(), "POST", path, "", body.as_bytes()).status
@@ -189,13 +189,6 @@ fn a_snapshot_comes_in_lines() {
     let server = Server::start(Kind::subject());
     put(&server, "MQ==");
     let response = http_send(&server.endpoint(), "POST", "/v3/maintenance/snapshot", "", b"{}");
-    if response.status == 501 {
-        // The service is still to come; until then it shows how a stream fails.
-        let begin = r#"{"error":{"grpc_code":12,"http_code":501,"message":""#;
-        let end = r#"","http_status":"Not Implemented"}}"#;
-        assert!(response.body.starts_with(begin) && response.body.ends_with(end));
-        return;
-    }
     assert_eq!(response.status, 200);
     let lines: Vec<serde_json::Value> =
         response.body.lines().map(|line| serde_json::from_str(line).unwrap()).collect();

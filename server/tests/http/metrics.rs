@@ -19,7 +19,6 @@ use super::common::{
 };
 use super::families::{all, needs_a_member};
 use super::page::Page;
-use super::room;
 
 const EXTENSIVE: &[&str] = &["--metrics=extensive"];
 
@@ -143,11 +142,20 @@ async fn what_both_have_is_alike() {
     }
     assert!(compared > 60, "{compared} families in common");
     // Every series of calls that etcd has from the start is there from the start.
-    for sample in theirs.samples.iter().filter(|sample| sample.name == "grpc_server_handled_total")
-    {
-        let labels: Vec<_> = sample.labels.iter().map(|(n, v)| format!("{n}=\"{v}\"")).collect();
-        ours.sum(&format!("{}{{{}}}", sample.name, labels.join(",")));
-    }
+    let series = |page: &Page| -> BTreeSet<_> {
+        let handled =
+            page.samples.iter().filter(|sample| sample.name == "grpc_server_handled_total");
+        handled.map(|sample| sample.labels.clone()).collect()
+    };
+    let missing: BTreeSet<_> = series(theirs)
+        .difference(&series(ours))
+        .map(|labels| format!("{}/{}", labels["grpc_service"], labels["grpc_method"]))
+        .collect();
+    assert_eq!(
+        Vec::from_iter(missing),
+        ["grpc.health.v1.Health/List"],
+        "see docs/etcd-differences.md"
+    );
     for name in [
         "etcd_mvcc_put_total",
         "etcd_debugging_mvcc_current_revision",
@@ -330,7 +338,6 @@ async fn upkeep_is_counted() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn members_count_each_other() {
-    let _room = room().await;
     let cluster = Cluster::start_with(3, &[STEADY]);
     let leader = cluster.leader().await;
     let follower = (leader + 1) % 3;

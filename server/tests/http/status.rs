@@ -2,9 +2,9 @@
 
 use serde_json::Value;
 
+use super::ask;
 use super::common::requests::{compact, put};
 use super::common::{Cluster, Kind, Request, START_BOUND, STEADY, Server, poll, send};
-use super::{ask, room};
 
 fn status(server: &Server) -> Value {
     let response = ask(server, "GET", "/debug/status");
@@ -60,7 +60,6 @@ async fn a_member_says_how_it_is() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_says_how_far_the_others_are() {
-    let _room = room().await;
     let cluster = Cluster::start_with(3, &[STEADY]);
     let leader = cluster.leader().await;
     let client = cluster.servers[leader].client().await;

@@ -12,7 +12,6 @@ use super::channel::Trust;
 use super::common::requests::{all, get, put};
 use super::common::{Kind, Server, http_request};
 use super::pki::{Authority, Files, Identity, Wanted};
-use super::room;
 
 static ONLY_TLS12: &[&SupportedProtocolVersion] = &[&rustls::version::TLS12];
 
@@ -216,7 +215,6 @@ async fn versions_and_suites_are_those_of_the_flags() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_server_makes_its_certificate_itself() {
-    let _room = room().await;
     let mut server = Server::prepare(Kind::subject(), &["--auto-tls"]);
     server.schemes.0 = "https";
     server.launch();

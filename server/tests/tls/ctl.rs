@@ -1,8 +1,10 @@
 //! etcd's own command line over TLS, and what etcd itself does with the same flags.
 
+use rustls::pki_types::CertificateRevocationListDer;
+use rustls::pki_types::pem::PemObject;
+
 use super::common::{CtlOutput, Kind, Server, etcdctl_on};
 use super::pki::{Authority, Files, Wanted};
-use super::room;
 
 /// Whoever is refused asks until so many seconds are over, and so does one that a busy machine holds up.
 const QUICK: u32 = 3;
@@ -43,14 +45,16 @@ fn admitted(kind: Kind, flags: &[&str], names: &[&str], seconds: u32) -> Vec<(&'
     let (ca, foreign) = (Authority::new("ca"), Authority::new("foreign"));
     let issue = |serial| ca.issue(&Wanted { serial, hosts: names, ..Wanted::default() });
     let own = Files::new(&ca.pem(), &ca.issue(&Wanted::default()));
-    own.put("crl.pem", &ca.revoke(&[9]));
+    // etcd reads only DER; with a PEM file it rejects every client.
+    let crl = CertificateRevocationListDer::from_pem_slice(ca.revoke(&[9]).as_bytes()).unwrap();
+    std::fs::write(own.path("crl.der"), crl).unwrap();
     let mut server = Server::prepare(kind, &[]);
     server.schemes.0 = "https";
     for (name, file) in [
         ("cert-file", "cert.pem"),
         ("key-file", "key.pem"),
         ("trusted-ca-file", "ca.pem"),
-        ("client-crl-file", "crl.pem"),
+        ("client-crl-file", "crl.der"),
         ("client-cert-auth", ""),
     ] {
         let given = match file {
@@ -83,7 +87,6 @@ fn admitted(kind: Kind, flags: &[&str], names: &[&str], seconds: u32) -> Vec<(&'
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn etcd_lets_the_same_clients_in() {
-    let _room = room().await;
     let here: &[&str] = &["localhost", "127.0.0.1"];
     for flags in [
         &["cert-file", "key-file"][..],

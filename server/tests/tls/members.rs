@@ -5,7 +5,6 @@ use std::time::Duration;
 use super::common::requests::{get, put};
 use super::common::{Cluster, START_BOUND, STEADY, now, status};
 use super::pki::{Authority, Files, Wanted};
-use super::room;
 
 /// A cluster with mutual TLS among its members; clients come in clear text.
 fn secured(members: usize) -> (Cluster, Authority, Vec<Files>) {
@@ -38,7 +37,6 @@ async fn use_it(cluster: &Cluster, round: &str) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn members_replicate_over_mutual_tls_and_survive_a_kill() {
-    let _room = room().await;
     let (mut cluster, _ca, _files) = secured(3);
     cluster.launch();
     use_it(&cluster, "all").await;
@@ -72,7 +70,6 @@ async fn members_replicate_over_mutual_tls_and_survive_a_kill() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn one_that_joins_asks_over_tls() {
-    let _room = room().await;
     let (mut cluster, ca, _files) = secured(1);
     cluster.launch();
     use_it(&cluster, "alone").await;
@@ -94,7 +91,6 @@ async fn one_that_joins_asks_over_tls() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn members_that_make_their_certificates_themselves() {
-    let _room = room().await;
     let mut cluster = Cluster::prepare(3, &["--peer-auto-tls", STEADY]);
     cluster.servers.iter_mut().for_each(|server| server.schemes.1 = "https");
     cluster.introduce();
@@ -118,7 +114,6 @@ async fn members_that_make_their_certificates_themselves() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn members_in_clear_text_and_over_tls_know_one_another() {
-    let _room = room().await;
     let (mut cluster, _ca, _files) = secured(3);
     // It can show a certificate, and listens without.
     cluster.servers[2].schemes.1 = "http";
@@ -131,7 +126,6 @@ async fn members_in_clear_text_and_over_tls_know_one_another() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn another_certificate_is_shown_to_others_if_there_is_one() {
-    let _room = room().await;
     let (mut cluster, ca, _files) = secured(2);
     // Good for listening alone, by the name that is demanded of those who connect.
     let shown = Files::new(&ca.pem(), &ca.issue(&Wanted { name: "shown", ..Wanted::default() }));
@@ -155,7 +149,6 @@ async fn another_certificate_is_shown_to_others_if_there_is_one() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_certificate_for_other_places_is_not_taken_unless_told_so() {
-    let _room = room().await;
     let (mut cluster, ca, _files) = secured(2);
     // For the client's end; the listener's own is for here.
     let elsewhere = Wanted { hosts: &["10.9.8.7"], ..Wanted::default() };
@@ -179,7 +172,6 @@ async fn a_certificate_for_other_places_is_not_taken_unless_told_so() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_stuck_handshake_of_a_member_is_given_up() {
-    let _room = room().await;
     let (mut cluster, _ca, _files) = secured(3);
     // Takes connections, and never says a word.
     let silent = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();

@@ -4,7 +4,6 @@ use super::channel::Trust;
 use super::common::requests::put;
 use super::common::{Cluster, START_BOUND, STEADY, poll};
 use super::pki::{Authority, Files, Wanted, show};
-use super::room;
 
 /// Serial number of the third member.
 const THIRD: u64 = 3;
@@ -71,7 +70,6 @@ impl Guarded {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_without_the_right_certificate_is_kept_out_and_both_sides_say_why() {
-    let _room = room().await;
     let mut guarded = guarded();
     let foreign = Authority::new("foreign");
     guarded
@@ -130,7 +128,6 @@ async fn a_member_without_the_right_certificate_is_kept_out_and_both_sides_say_w
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_expired_certificate_is_told_at_the_start() {
-    let _room = room().await;
     let ca = Authority::new("ca");
     let expired = Wanted { last_year: 2021, ..Wanted::default() };
     let files = Files::new(&ca.pem(), &ca.issue(&expired));
@@ -148,7 +145,6 @@ async fn an_expired_certificate_is_told_at_the_start() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nobody_without_a_certificate_reaches_a_member() {
-    let _room = room().await;
     let guarded = guarded();
     let server = &guarded.cluster.servers[0];
     let none = Trust { alpn: &["http/1.1"], ..Trust::new(&guarded.ca.pem(), None) };
@@ -163,7 +159,6 @@ async fn nobody_without_a_certificate_reaches_a_member() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_that_shows_none_is_told_so() {
-    let _room = room().await;
     let ca = Authority::new("ca");
     let files = Files::new(&ca.pem(), &ca.issue(&Wanted::default()));
     let mut cluster = Cluster::prepare(2, &[]);

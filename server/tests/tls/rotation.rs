@@ -9,7 +9,6 @@ use super::channel::Trust;
 use super::common::requests::{get, put};
 use super::common::{Cluster, START_BOUND, STEADY, Server, poll};
 use super::pki::{Authority, Files, Wanted};
-use super::room;
 
 const MEMBERS: usize = 3;
 
@@ -78,7 +77,6 @@ fn taken(servers: &[Server], changes: usize) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn everything_is_replaced_under_load_and_no_request_fails() {
-    let _room = room().await;
     // Of one name, as is usual when an authority is renewed.
     let (old, new) = (Authority::new("the authority"), Authority::new("the authority"));
     let both = format!("{}{}", old.pem(), new.pem());

@@ -6,7 +6,6 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
 use super::common::{Kind, START_BOUND, etcd_program, free_port, patient, poll};
-use super::room;
 
 const RUNBOOK: &str = include_str!("../../../docs/operations/bootstrap.md");
 const SAMPLE: &str = include_str!("../../packaging/keelson.yaml");
@@ -34,7 +33,7 @@ fn run(folder: &Path, script: &str) -> String {
         .args(["-euo", "pipefail", "-c", &script])
         .current_dir(folder)
         .env_clear()
-        .envs([("PATH", path.as_str()), ("ETCDCTL_API", "3")])
+        .env("PATH", path)
         .stdin(Stdio::null())
         .output()
         .unwrap();
@@ -100,7 +99,6 @@ fn start(folder: &Path, n: usize, ports: &[[u16; 3]; 3]) -> Running {
 
 #[tokio::test]
 async fn the_runbook_makes_a_cluster() {
-    let _room = room().await;
     let folder = tempfile::tempdir().unwrap();
     let folder = folder.path();
     run(folder, &commands("1. Certificates"));

@@ -7,7 +7,6 @@ use std::path::Path;
 
 use super::common::{CtlOutput, Kind, START_BOUND, STEADY, Server, etcdctl_in, http_request};
 use super::pki::{Authority, Files, Wanted};
-use super::room;
 
 /// Runs etcdctl in a folder, which socket files are relative to.
 fn ctl(folder: &Path, endpoint: &str, flags: &[String], line: &str) -> CtlOutput {
@@ -70,7 +69,6 @@ fn all_kinds_of_listeners_serve_side_by_side() {
 
 #[tokio::test]
 async fn members_reach_each_other_over_socket_files() {
-    let _room = room().await;
     let ca = Authority::new("ca");
     let files = Files::new(&ca.pem(), &ca.issue(&Wanted::default()));
     let folder = tempfile::tempdir().unwrap();

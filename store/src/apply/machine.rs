@@ -228,22 +228,9 @@ impl Machine {
         Revision(self.state.revision.0 + if self.changes > 0 { 1 } else { 0 })
     }
 
-    /// A put outside a txn: etcd asks for the lease before it looks for the key.
-    fn put(&mut self, put: &Put) -> Result<PutResponse, Failure> {
+    /// Checks the lease before the key, as etcd does.
+    pub(super) fn put(&mut self, put: &Put) -> Result<PutResponse, Failure> {
         self.check_lease(put.lease)?;
-        self.put_checked(put)
-    }
-
-    /// A put inside a txn: etcd looks for the key before it asks for the lease.
-    pub(super) fn put_in_txn(&mut self, put: &Put) -> Result<PutResponse, Failure> {
-        if (put.ignore_value || put.ignore_lease) && self.prior(&put.key, |_| false)?.is_none() {
-            return Err(Rejection::KeyNotFound.into());
-        }
-        self.check_lease(put.lease)?;
-        self.put_checked(put)
-    }
-
-    fn put_checked(&mut self, put: &Put) -> Result<PutResponse, Failure> {
         if put.key.is_empty() {
             return Err(Rejection::EmptyKey.into());
         }

@@ -4,7 +4,7 @@
 
 use crate::command::{Compare, CompareResult, CompareTarget, Op, Txn};
 use crate::mvcc::interval::Interval;
-use crate::response::{OpResponse, RangeResponse, Rejection, TxnResponse};
+use crate::response::{OpResponse, Rejection, TxnResponse};
 use crate::types::{KeyMeta, LeaseId, Revision};
 
 use super::machine::{Failure, Machine};
@@ -26,10 +26,7 @@ impl Machine {
     pub(super) fn txn(&mut self, txn: &Txn) -> Result<TxnResponse, Failure> {
         let path = self.path(txn)?;
         let readable = Readable { revision: self.state.revision, compacted: self.state.compacted };
-        // etcd checks all puts before it checks any range, so a put's mistake is answered first.
-        let mut refused = None;
-        let response = self.branch(txn, &path, readable, &mut refused)?;
-        refused.map_or(Ok(response), |rejection| Err(Failure::Rejected(rejection)))
+        self.branch(txn, &path, readable)
     }
 
     fn path(&mut self, txn: &Txn) -> Result<Path, Failure> {
@@ -55,24 +52,17 @@ impl Machine {
         txn: &Txn,
         path: &Path,
         readable: Readable,
-        refused: &mut Option<Rejection>,
     ) -> Result<TxnResponse, Failure> {
         let mut nested = path.nested.iter();
         let mut response = TxnResponse { succeeded: path.succeeded, ..TxnResponse::default() };
         for op in taken(txn, path.succeeded) {
             response.responses.push(match op {
-                Op::Range(range) => OpResponse::Range(match self.range_in_txn(range, readable) {
-                    Err(Failure::Rejected(rejection)) => {
-                        refused.get_or_insert(rejection);
-                        RangeResponse::default()
-                    }
-                    done => done?,
-                }),
-                Op::Put(put) => OpResponse::Put(self.put_in_txn(put)?),
+                Op::Range(range) => OpResponse::Range(self.range_in_txn(range, readable)?),
+                Op::Put(put) => OpResponse::Put(self.put(put)?),
                 Op::DeleteRange(delete) => OpResponse::DeleteRange(self.delete_range(delete)?),
                 Op::Txn(txn) => {
                     let path = nested.next().expect("the path has every txn of the branch");
-                    OpResponse::Txn(self.branch(txn, path, readable, refused)?)
+                    OpResponse::Txn(self.branch(txn, path, readable)?)
                 }
             });
         }

@@ -5,8 +5,7 @@
 //! * Rows that tie in a sort stay in key order (etcd leaves their order open).
 //! * `ignore_value` and `ignore_lease` are checked against the state that the put will see, and
 //!   refuse the whole txn. etcd checks the state before the txn and may crash at it.
-//! * In a txn, puts are checked before ranges, each kind in order, as etcd does; so of two
-//!   mistakes that of the put is answered.
+//! * A txn fails with the error of its first failing operation, as in etcd.
 //! * An empty key is refused wherever in a command it stands, also in the branch that is not
 //!   taken: etcd refuses the request before it looks at anything else.
 
@@ -59,12 +58,10 @@ struct Path {
     nested: Vec<Path>,
 }
 
-/// A txn on its way: the revision it writes at, whether it has written, and the first of its
-/// ranges that asked for a revision it cannot have.
+/// A txn on its way: the revision it writes at, and whether it has written.
 struct Progress {
     before: Revision,
     changed: bool,
-    refused_range: Option<Rejection>,
 }
 
 impl Default for Model {
@@ -224,10 +221,6 @@ impl Model {
         let path = self.path(txn);
         let mut progress = self.begin();
         let run = self.run(txn, &path, &mut progress);
-        let run = match (run, progress.refused_range) {
-            (Ok(_), Some(refused)) => Err(refused),
-            (run, _) => run,
-        };
         match run {
             Ok(_) => self.commit(&progress),
             Err(_) => self.roll_back(),
@@ -311,7 +304,7 @@ impl Model {
     // ---- txns ----
 
     fn begin(&self) -> Progress {
-        Progress { before: self.revision, changed: false, refused_range: None }
+        Progress { before: self.revision, changed: false }
     }
 
     fn commit(&mut self, progress: &Progress) {
@@ -343,10 +336,10 @@ impl Model {
         let mut responses = Vec::new();
         for op in branch(txn, path.succeeded) {
             responses.push(match op {
-                Op::Range(range) => OpResponse::Range(self.range_in_txn(range, on)),
+                Op::Range(range) => OpResponse::Range(self.range_in_txn(range, on)?),
                 Op::Put(put) => {
-                    self.check_ignore(put)?;
                     self.check_lease(put)?;
+                    self.check_ignore(put)?;
                     OpResponse::Put(self.put_now(put, on))
                 }
                 Op::DeleteRange(delete) => OpResponse::DeleteRange(self.delete_now(delete, on)),
@@ -359,19 +352,15 @@ impl Model {
         Ok(TxnResponse { revision: on.revision(), succeeded: path.succeeded, responses })
     }
 
-    fn range_in_txn(&self, range: &Range, on: &mut Progress) -> RangeResponse {
-        let refused = match range.revision {
-            Revision(0) => None,
-            revision if revision > on.before => Some(Rejection::FutureRevision),
-            revision if revision < self.compacted => Some(Rejection::Compacted),
-            _ => None,
-        };
-        if refused.is_some() {
-            on.refused_range = on.refused_range.or(refused);
-            return RangeResponse::default();
+    fn range_in_txn(&self, range: &Range, on: &Progress) -> Result<RangeResponse, Rejection> {
+        match range.revision {
+            Revision(0) => {}
+            revision if revision > on.before => return Err(Rejection::FutureRevision),
+            revision if revision < self.compacted => return Err(Rejection::Compacted),
+            _ => {}
         }
         let at = if range.revision.0 <= 0 { on.revision() } else { range.revision };
-        self.read(range, at, on.revision())
+        Ok(self.read(range, at, on.revision()))
     }
 
     fn holds(&self, compare: &Compare) -> bool {

@@ -1,4 +1,4 @@
-//! The model's own laws, each from the text of etcd's semantics and tried on etcd 3.5.1.
+//! The model's own laws, each from the text of etcd's semantics.
 
 use super::*;
 
@@ -157,7 +157,10 @@ fn revisions_inside_a_txn_are_held_against_the_state_before_it() {
     assert_eq!(run(vec![at(-1)]), Ok(()));
     assert_eq!(run(vec![at(-2)]), Err(Rejection::Compacted));
     let unknown = Put { lease: LeaseId(9), ..put("c", "3") };
-    assert_eq!(run(vec![at(99), Op::Put(unknown)]), Err(Rejection::LeaseNotFound));
+    assert_eq!(run(vec![at(99), Op::Put(unknown.clone())]), Err(Rejection::FutureRevision));
+    assert_eq!(run(vec![Op::Put(unknown.clone()), at(99)]), Err(Rejection::LeaseNotFound));
+    let absent = Put { ignore_value: true, value: Default::default(), ..unknown };
+    assert_eq!(run(vec![Op::Put(absent)]), Err(Rejection::LeaseNotFound));
 }
 
 #[test]

@@ -206,7 +206,7 @@ fn interval(perm: &Permission) -> String {
         return key.into_owned();
     }
     let text = span(&perm.key, &perm.range_end);
-    if perm.range_end != prefix_end(&perm.key) {
+    if perm.key.is_empty() || perm.range_end != prefix_end(&perm.key) {
         return text;
     }
     format!("{text} (prefix {key})")
