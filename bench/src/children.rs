@@ -70,7 +70,7 @@ fn abandon() -> ! {
     }
     for folder in &registry.folders {
         if let Err(e) = std::fs::remove_dir_all(folder) {
-            crate::output::progress(format_args!("{} stays behind: {e}", folder.display()));
+            crate::output::progress(format_args!("cannot remove {}: {e}", folder.display()));
         }
     }
     std::process::exit(130)
@@ -145,7 +145,7 @@ impl Folder {
         let folder = tempfile::Builder::new()
             .prefix("keelson-bench-")
             .tempdir_in(parent)
-            .with_context(|| format!("make a folder in {}", parent.display()))?;
+            .with_context(|| format!("create a directory in {}", parent.display()))?;
         registry().folders.insert(folder.path().to_owned());
         Ok(Self(folder))
     }

@@ -16,14 +16,14 @@ use crate::{children, growth, large, lease, paired, queue, watch};
 
 const EXAMPLES: &str = "\
 Examples:
-  Put as quickly as 64 clients can, for 5 seconds, on a server that runs already:
+  Put at full speed from 64 clients for 5 seconds, against a running server:
     keelson-bench load --endpoints 127.0.0.1:2379 --workload put --clients 64 --seconds 5
 
-  Latency of reads at a load that the server can bear: 5000 requests per second are due at fixed
-  times, and latency counts from then, so that a stall shows:
+  Read latency at a fixed 5000 requests per second. Latency counts from the scheduled send time,
+  so stalls are included:
     keelson-bench load --workload range --clients 200 --rate 5000 --seconds 10
 
-  Keelson against etcd, both started here, five rounds, with the limit of the machine beside them:
+  Start Keelson, etcd and a no-op server, and compare them over five rounds:
     keelson-bench paired --keelson target/release/keelson --etcd /usr/bin/etcd --with-null \\
         --workloads put,range,mixed --clients 1,64,1000 --json paired.json
 
@@ -40,10 +40,10 @@ Examples:
   Many watchers, watchers among many keys, watchers that are stuck or behind:
     keelson-bench watch --keelson target/release/keelson --etcd /usr/bin/etcd
 
-  Many leases: what one takes, what keeping it alive takes, and the end of 20,000 in one second:
+  Lease memory, keep-alive throughput, and 20,000 expiries in one second:
     keelson-bench lease --keelson target/release/keelson --etcd /usr/bin/etcd";
 
-/// Measures Keelson, etcd, or whatever speaks etcd's API.
+/// Benchmark Keelson, etcd or another server with the etcd API.
 #[derive(Debug, Parser)]
 #[command(name = "keelson-bench", version, after_help = EXAMPLES)]
 pub struct Cli {
@@ -55,7 +55,7 @@ pub struct Cli {
 enum Command {
     /// Send a load to a running server and report throughput and latency
     Load(LoadOptions),
-    /// Run Keelson and etcd in turns and print their ratios
+    /// Run Keelson and etcd alternately and print their ratios
     Paired(paired::Options),
     /// Put many keys quickly
     Fill(FillOptions),
@@ -65,13 +65,13 @@ enum Command {
     Growth(growth::Options),
     /// Compare look-ups at the head of a moving queue
     Queue(queue::Options),
-    /// Compare what watching costs
+    /// Compare watch throughput, lag and memory
     #[command(after_help = watch::HELP)]
     Watch(watch::Options),
-    /// Compare what leases cost: memory, keep-alives, and many that end at once
+    /// Compare lease memory, keep-alives and mass expiry
     #[command(after_help = lease::HELP)]
     Lease(lease::Options),
-    /// Serve answers without content: the limit of what can be measured
+    /// Serve empty responses, to measure the load generator's own limit
     Null(NullOptions),
 }
 
@@ -87,16 +87,16 @@ struct LoadOptions {
     /// Servers, as host:port; connections are spread over them
     #[arg(long, value_delimiter = ',', default_value = "127.0.0.1:2379")]
     endpoints: Vec<String>,
-    /// What to send
+    /// Workload to run
     #[arg(long, value_enum, default_value = "put")]
     workload: Kind,
-    /// Clients; each has one request under way
+    /// Number of clients; each has one request in flight
     #[arg(long, default_value_t = 1)]
     clients: usize,
     /// Connections [default: one for every 10 clients]
     #[arg(long)]
     conns: Option<usize>,
-    /// Threads of the generator
+    /// Number of load generator threads
     #[arg(long, default_value_t = 1)]
     threads: usize,
     #[command(flatten)]
@@ -110,19 +110,19 @@ struct LoadOptions {
     /// Seconds before measuring starts
     #[arg(long, default_value_t = 1.0)]
     warmup: f64,
-    /// Requests per second, due at fixed times [default: as many as the clients can]
+    /// Requests per second, on a fixed schedule [default: unlimited]
     #[arg(long)]
     rate: Option<f64>,
-    /// Share of reads in `mixed`
+    /// Share of reads in `mixed`, in percent
     #[arg(long, default_value_t = 80)]
     read_percent: u64,
     /// Send reads without putting their keys first
     #[arg(long)]
     no_preload: bool,
-    /// Start of the sequence of random keys
+    /// Seed for random keys
     #[arg(long, default_value_t = 1)]
     seed: u64,
-    /// Form of the results
+    /// Output format
     #[arg(short = 'w', long, value_enum, default_value = "text")]
     write_out: Format,
 }
@@ -138,10 +138,10 @@ struct FillOptions {
 
 #[derive(Debug, clap::Args)]
 struct NullOptions {
-    /// Where to listen
+    /// Address to listen on
     #[arg(long, default_value = "127.0.0.1:2379")]
     listen: SocketAddr,
-    /// Threads, each with its own share of the connections
+    /// Number of server threads
     #[arg(long, default_value_t = 2)]
     threads: usize,
 }
@@ -212,7 +212,7 @@ fn print(report: &Report, format: Format) -> anyhow::Result<()> {
 
 fn run_fill(options: &FillOptions) -> anyhow::Result<()> {
     let addresses = load::resolve(std::slice::from_ref(&options.endpoint))?;
-    ensure!(addresses.len() == 1, "one endpoint is one address");
+    ensure!(addresses.len() == 1, "the endpoint must resolve to one address");
     let time = fill(addresses[0], &options.space)?;
     let per_second = options.space.keys as f64 / time.as_secs_f64();
     let seconds = time.as_secs_f64();

@@ -25,10 +25,9 @@ const LEADER_POLL: Duration = Duration::from_millis(50);
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, clap::ValueEnum)]
 #[serde(rename_all = "kebab-case")]
 pub enum Target {
-    /// All, evenly, as a client does that knows every endpoint; the leader comes first, so that a
-    /// single connection is to the leader
+    /// All members evenly; the first connection goes to the leader
     Spread,
-    /// The leader alone
+    /// Only the leader
     Leader,
     /// All but the leader, evenly
     Followers,
@@ -73,7 +72,7 @@ impl Cluster {
             }
             if begin.elapsed() > LEADER_TIME_MAX {
                 let name = &self.name;
-                bail!("members of {name} agree on no leader after {LEADER_TIME_MAX:?}: {said:?}");
+                bail!("the members of {name} have no leader after {LEADER_TIME_MAX:?}: {said:?}");
             }
             std::thread::sleep(LEADER_POLL);
         }
@@ -118,7 +117,7 @@ fn status(address: SocketAddr) -> anyhow::Result<StatusResponse> {
             .await?;
         anyhow::Ok(body)
     })??;
-    let message = body.get(frame::PREFIX_BYTES..).context("a status without a message")?;
+    let message = body.get(frame::PREFIX_BYTES..).context("empty status response")?;
     Ok(StatusResponse::decode(message)?)
 }
 

@@ -19,7 +19,7 @@ pub fn encode(message: &impl Message) -> Bytes {
 
 /// The bytes of an answer are not what gRPC and protobuf prescribe.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("malformed answer")]
+#[error("malformed response")]
 pub struct Malformed;
 
 /// What to descend into when scanning an answer.

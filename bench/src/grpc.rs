@@ -279,7 +279,7 @@ fn check_status(headers: &HeaderMap, optional: bool) -> Result<(), Error> {
     let text = |value: &HeaderValue| String::from_utf8_lossy(value.as_bytes()).into_owned();
     let code = text(status)
         .parse()
-        .map_err(|_| Error::Answer(format!("grpc status {status:?} is no number")))?;
+        .map_err(|_| Error::Answer(format!("grpc status {status:?} is not a number")))?;
     let message = headers.get("grpc-message").map(text).unwrap_or_default();
     Err(Error::Status { code, message })
 }

@@ -35,10 +35,10 @@ pub struct Options {
     /// Number of keys
     #[arg(long, default_value_t = 1_000_000)]
     pub keys: u64,
-    /// Bytes of a key
+    /// Key size, in bytes
     #[arg(long, default_value_t = 32)]
     pub key_size: usize,
-    /// Bytes of a value
+    /// Value size, in bytes
     #[arg(long, default_value_t = 256)]
     pub val_size: usize,
     /// Also write the figures to this file
@@ -213,7 +213,7 @@ fn wide(server: &Server, space: &KeySpace, method: Method) -> anyhow::Result<Wid
     let begin = clock::now();
     let read = reads(server.address(), &all(space), method, 1)?;
     let time = begin.elapsed();
-    ensure!(read.last.kvs == space.keys, "{} of {} keys came", read.last.kvs, space.keys);
+    ensure!(read.last.kvs == space.keys, "received {} of {} keys", read.last.kvs, space.keys);
     Ok(Wide {
         time,
         cpu: server.usage()?.cpu.saturating_sub(before.cpu),

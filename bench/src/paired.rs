@@ -30,43 +30,42 @@ use sample::{Cell, Sample, Used};
 pub struct Options {
     #[command(flatten)]
     pub programs: Programs,
-    /// Members of each server: more than one are a cluster on loopback, whose CPU, memory and
-    /// bytes are added up
+    /// Cluster size; members run on loopback, and their CPU, memory and disk writes are summed
     #[arg(long, default_value_t = 1)]
     pub nodes: usize,
-    /// Members that clients connect to, by connection
+    /// Members that clients connect to
     #[arg(long, value_enum, default_value = "spread")]
     pub target: Target,
-    /// Compare with a server that answers at once and keeps nothing as well
+    /// Also measure a server that responds immediately and stores nothing
     #[arg(long)]
     pub with_null: bool,
-    /// Times that everything is repeated
+    /// Number of rounds
     #[arg(long, default_value_t = 5)]
     pub rounds: usize,
     /// Workloads, in this order
     #[arg(long, value_enum, value_delimiter = ',', default_value = "put,range,mixed")]
     pub workloads: Vec<Kind>,
-    /// Numbers of clients; each has one request under way
+    /// Client counts to measure; each client has one request in flight
     #[arg(long, value_delimiter = ',', default_value = "1,64,1000")]
     pub clients: Vec<usize>,
     /// Clients that share a connection
     #[arg(long, default_value_t = 10)]
     pub clients_per_conn: usize,
-    /// Measured seconds of a turn
+    /// Duration of each measurement, in seconds
     #[arg(long, default_value_t = 3.0)]
     pub seconds: f64,
     /// Seconds before measuring starts
     #[arg(long, default_value_t = 1.0)]
     pub warmup: f64,
-    /// Share of reads in `mixed`
+    /// Share of reads in `mixed`, in percent
     #[arg(long, default_value_t = 80)]
     pub read_percent: u64,
-    /// Threads of the generator
+    /// Number of load generator threads
     #[arg(long, default_value_t = 1)]
     pub threads: usize,
     #[command(flatten)]
     pub space: KeySpace,
-    /// Also write everything, each round included, to this file
+    /// Also write the results of every round to this JSON file
     #[arg(long)]
     pub json: Option<PathBuf>,
 }
@@ -74,16 +73,16 @@ pub struct Options {
 /// The servers to start.
 #[derive(Debug, Clone, clap::Args)]
 pub struct Programs {
-    /// Keelson's program
+    /// Path of the Keelson binary
     #[arg(long)]
     pub keelson: Option<PathBuf>,
-    /// etcd's program; the others are compared with it
+    /// Path of the etcd binary, the baseline for ratios
     #[arg(long)]
     pub etcd: Option<PathBuf>,
-    /// Program of an older etcd
+    /// Path of an older etcd binary
     #[arg(long)]
     pub etcd34: Option<PathBuf>,
-    /// Folder to keep data in while it runs; must be on a real disk [default: the temporary folder]
+    /// Directory for server data; must be on a real disk [default: the temporary directory]
     #[arg(long)]
     pub data: Option<PathBuf>,
 }

@@ -7,7 +7,7 @@ use anyhow::{Context, ensure};
 
 /// CPU time from the text of `/proc/PID/stat`, given the ticks of a second.
 pub fn parse_cpu(stat: &str, ticks_per_second: u64) -> anyhow::Result<Duration> {
-    ensure!(ticks_per_second > 0, "a second has no ticks");
+    ensure!(ticks_per_second > 0, "the clock tick rate is 0");
     // The second field is the program's name in brackets, which may hold blanks and brackets.
     let (_, rest) = stat.rsplit_once(')').context("stat without a name")?;
     let mut fields = rest.split_ascii_whitespace().skip(11);

@@ -33,16 +33,16 @@ const STILL_LOOKUPS: usize = 100;
 pub struct Options {
     #[command(flatten)]
     pub programs: Programs,
-    /// Keys that were ever added before the measurement
+    /// Number of keys to enqueue before measuring
     #[arg(long, default_value_t = 500_000)]
     pub keys: u64,
-    /// Keys of those that were taken again
+    /// Number of those keys to dequeue before measuring
     #[arg(long, default_value_t = 300_000)]
     pub deleted: u64,
-    /// Bytes of a value
+    /// Value size, in bytes
     #[arg(long, default_value_t = 256)]
     pub val_size: usize,
-    /// Seconds during which the queue moves
+    /// Duration of the measurement, in seconds
     #[arg(long, default_value_t = 10.0)]
     pub seconds: f64,
 }
@@ -82,7 +82,7 @@ fn measure(server: &Server, options: &Options) -> anyhow::Result<Figures> {
     };
     space.validate()?;
     fill(server.address(), &space)?;
-    progress(format_args!("{}: taking {} keys", server.name(), options.deleted));
+    progress(format_args!("{}: deleting {} keys", server.name(), options.deleted));
     grpc::block_on(take_head(server.address(), &space, options.deleted))??;
     server.settle()?;
 

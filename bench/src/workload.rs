@@ -32,7 +32,7 @@ pub enum Kind {
     Insert,
     /// Read a random key, linearizable.
     Range,
-    /// Read a random key from what the member has.
+    /// Read a random key, serializable.
     RangeSerializable,
     /// Read 100 keys in order from a random one on, linearizable.
     Range100,
@@ -76,13 +76,13 @@ pub struct KeySpace {
     /// Number of keys
     #[arg(long, default_value_t = 100_000)]
     pub keys: u64,
-    /// Bytes of a key, prefix included
+    /// Key size including the prefix, in bytes
     #[arg(long, default_value_t = 32)]
     pub key_size: usize,
-    /// Bytes of a value
+    /// Value size, in bytes
     #[arg(long, default_value_t = 256)]
     pub val_size: usize,
-    /// What all keys begin with
+    /// Prefix of all keys
     #[arg(long, default_value = "/bench/")]
     pub prefix: String,
 }
@@ -146,7 +146,7 @@ impl Expect {
         if want == got {
             return Ok(());
         }
-        Err(Error::Answer(format!("answer has {what} {got}, expected {want}")))
+        Err(Error::Answer(format!("response has {what} {got}, expected {want}")))
     }
 }
 

@@ -75,7 +75,7 @@ fn a_wrong_answer_is_an_error() {
     // The null server counts no keys, so that every count is wrong.
     let report = run(&null(), Kind::Count);
     assert_eq!((report.completed, report.errors), (0, 5000));
-    assert_eq!(report.error_texts["answer has count 0, expected 1000"], 5000);
+    assert_eq!(report.error_texts["response has count 0, expected 1000"], 5000);
 }
 
 #[test]
@@ -102,7 +102,7 @@ fn requests_that_no_client_is_free_for_are_not_hidden() {
     let mut reports = (0..20).map(|_| load::run(&plan).unwrap());
     let report =
         reports.find(|report| report.completed > 0).expect("a request is answered in time");
-    let late = report.error_texts["due, but not started before the end"];
+    let late = report.error_texts["scheduled but not sent before the run ended"];
     assert!(late > 0);
     assert!(report.p99_us > 1000.0, "a queue of {late} requests waited {} us", report.p99_us);
 }

@@ -113,7 +113,7 @@ fn a_store_that_forgets_at_a_restart_is_caught_and_its_history_judged_again() {
     let again = Command::new(HARNESS).arg("check").arg(&history).output().unwrap();
     assert_eq!(again.status.code(), Some(1));
     let text = String::from_utf8_lossy(&again.stdout);
-    assert!(text.contains("no order of these"), "{text}");
+    assert!(text.contains("are not linearizable"), "{text}");
 }
 
 /// How much a checker has looked at, and what it had to say.
@@ -154,7 +154,7 @@ fn locks_with_tokens_lose_nothing_and_leases_have_their_time() {
         let (sections, note) = examined(&report, "lock");
         assert!(note.contains("updates lost"), "{sections} {note}");
         let (looks, note) = examined(&report, "lease");
-        assert!(note.contains("were seen to go"), "{looks} {note}");
+        assert!(note.contains("leases expired"), "{looks} {note}");
         [sections, looks]
     });
 }

@@ -27,6 +27,7 @@ mod http;
 mod large_ranges;
 mod lock;
 mod python_client;
+mod quick_start;
 mod restart;
 mod tidy;
 mod tls;

@@ -322,7 +322,7 @@ async fn a_full_disk_loses_nothing_and_the_node_comes_back_by_itself() {
     let revision = common::status(&server).await.header.unwrap().revision;
     let compact = pb::CompactionRequest { revision, physical: false };
     client.kv().compact(compact).await.unwrap();
-    server.wait_log("old revisions could not be removed");
+    server.wait_log("cannot remove compacted revisions");
     let delete = pb::DeleteRangeRequest { key: key(0).into(), ..Default::default() };
     let (mut kv, room) = (client.kv(), async { fs::remove_file(hog).unwrap() });
     // It is carried out when the store goes on, which may be too late for an answer.
@@ -409,7 +409,10 @@ async fn a_backup_takes_no_room_that_data_needs() {
     // Far from either bound, as the store may be writing or removing files.
     let hog = disk.hog(150 << 20);
     let refused = save();
-    assert!(refused.code != Some(0) && refused.stderr.contains("can be spared"), "{refused:?}");
+    assert!(
+        refused.code != Some(0) && refused.stderr.contains("of temporary disk space"),
+        "{refused:?}"
+    );
     assert_eq!(alarms(&server), "");
     fs::remove_file(hog).unwrap();
     let saved = save();

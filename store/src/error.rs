@@ -87,7 +87,7 @@ pub enum ReadError {
     #[error("required revision is a future revision")]
     FutureRevision,
     /// It was long work, and nobody wants it any more.
-    #[error("given up, as nobody waits for it any more")]
+    #[error("the read was cancelled")]
     Unwanted,
     /// The store failed: stop the node.
     #[error(transparent)]

@@ -151,7 +151,7 @@ pub enum Rejection {
     #[error("lease already exists")]
     LeaseExists,
     /// A leader's word on a lease, in an entry of a term that it did not lead in.
-    #[error("not the leader any more that found this of the lease")]
+    #[error("lease command rejected: issued in a stale leader term")]
     StaleTerm,
     /// A revision below the compacted one.
     #[error("required revision has been compacted")]

@@ -45,7 +45,11 @@ pub fn dump(
 ) -> Result<(), DumpError> {
     let listing = recovery::list(disk, dir)?;
     if listing.segments.is_empty() {
-        writeln!(out, "no log in {}", dir.display())?;
+        writeln!(
+            out,
+            "no log in {}: it has no .wal files (by default they are in member/wal)",
+            dir.display()
+        )?;
         return Ok(());
     }
     let found = recovery::open_files(disk, dir, &listing, false)?;

@@ -26,7 +26,7 @@ pub enum Error {
         source: Arc<io::Error>,
     },
     /// Bytes that were once synced are not what they were. The log does not guess around them.
-    #[error("log segment {} is corrupt at offset {offset}: {reason}", segment.display())]
+    #[error("WAL segment {} is corrupt at offset {offset}: {reason}", segment.display())]
     Corrupt {
         /// The segment file.
         segment: PathBuf,
@@ -37,7 +37,7 @@ pub enum Error {
     },
     /// The segment was written in a format this build does not know.
     #[error(
-        "log segment {} has format version {found}, this build reads version {supported}",
+        "WAL segment {} has format version {found}, this build reads version {supported}",
         segment.display()
     )]
     Version {
@@ -50,7 +50,7 @@ pub enum Error {
     },
     /// Another process, or another part of this one, has the folder open.
     #[error(
-        "log folder {} is locked by {}",
+        "WAL directory {} is locked by {}: stop that process, or use another directory",
         dir.display(),
         holder.map_or_else(|| "another process".to_owned(), |pid| format!("process {pid}"))
     )]
@@ -62,7 +62,7 @@ pub enum Error {
     },
     /// A write or a sync failed earlier. What is on the disk is unknown until the folder is
     /// opened again, so nothing more is written.
-    #[error("log is stopped: {reason}")]
+    #[error("the WAL is stopped: {reason}")]
     Poisoned {
         /// The first failure; later ones are its consequences.
         reason: Arc<str>,
@@ -70,7 +70,7 @@ pub enum Error {
     /// No other segment can be prepared, for want of disk space or of file descriptors, and the
     /// prepared ones are too full for this operation. Nothing was taken; the log goes on when there
     /// is room again.
-    #[error("no room for {needed} more bytes of log, {left} are left")]
+    #[error("the WAL needs {needed} more bytes of disk space, but {left} are available")]
     NoSpace {
         /// The bytes the operation needs.
         needed: u64,
@@ -107,7 +107,7 @@ pub enum Error {
         max: u64,
     },
     /// The writer is too far behind to take more.
-    #[error("log queue is full with {ops} operations of {bytes} bytes")]
+    #[error("the WAL queue is full: {ops} operations, {bytes} bytes")]
     QueueFull {
         /// Operations waiting.
         ops: usize,
@@ -115,10 +115,10 @@ pub enum Error {
         bytes: u64,
     },
     /// The log was closed.
-    #[error("log is closed")]
+    #[error("the WAL is closed")]
     Closed,
     /// The options make no sense; every mistake is named.
-    #[error("log options: {mistakes}")]
+    #[error("invalid WAL options: {mistakes}")]
     Options {
         /// All mistakes, separated by semicolons.
         mistakes: String,

@@ -67,13 +67,13 @@ const _: () = assert!(HEADER_LEN.is_multiple_of(SECTOR) && FRAME_HEADER_LEN <= S
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum FormatError {
     /// The bytes end before the structure does.
-    #[error("{what} is cut short")]
+    #[error("{what} is truncated")]
     Short {
         /// The structure.
         what: &'static str,
     },
     /// The bytes are not such a structure at all.
-    #[error("no {what} here, magic is {got:02x?}")]
+    #[error("{what} has wrong magic bytes {got:02x?}")]
     Magic {
         /// The structure.
         what: &'static str,
@@ -87,7 +87,7 @@ pub enum FormatError {
         found: u32,
     },
     /// The checksum does not match the bytes.
-    #[error("{what} has checksum {got:08x}, its bytes give {want:08x}")]
+    #[error("{what} has checksum {got:08x}, expected {want:08x}")]
     Checksum {
         /// The structure.
         what: &'static str,

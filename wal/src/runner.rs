@@ -69,7 +69,7 @@ impl Runner {
             if let Some(thread) = thread
                 && thread.join().is_err()
             {
-                shared.poison("a thread of the log panicked".to_owned());
+                shared.poison("a WAL thread panicked".to_owned());
             }
         }
     }
@@ -93,7 +93,7 @@ pub(crate) struct PoisonOnPanic(pub(crate) Arc<Shared>);
 impl Drop for PoisonOnPanic {
     fn drop(&mut self) {
         if thread::panicking() {
-            self.0.poison("a thread of the log panicked".to_owned());
+            self.0.poison("a WAL thread panicked".to_owned());
         }
     }
 }

@@ -403,7 +403,7 @@ mod tests {
         let shared = Shared::new(options, pipeline, Memory::default(), BTreeMap::new(), 0);
         for reason in ["first", "second"] {
             let error = shared.poison(reason.to_owned());
-            assert_eq!(error.to_string(), "log is stopped: first");
+            assert_eq!(error.to_string(), "the WAL is stopped: first");
         }
     }
 }

@@ -58,7 +58,10 @@ pub(super) fn measure(options: &Options, spec: &Spec, folder: &Path) -> anyhow::
     let first_due = *due.iter().min().context("no lease")?;
     let plain_time = clock::seconds(options.seconds);
     server.settle()?;
-    ensure!(clock::now() + plain_time + LEAD < first_due, "--ttl is too short for all before it");
+    ensure!(
+        clock::now() + plain_time + LEAD < first_due,
+        "leases expired during setup: raise --ttl"
+    );
     let before = server.usage()?;
     let plain =
         write(address, options.put_rate, plain_time, &Arc::default()).join().map_err(gone)??;
@@ -93,7 +96,7 @@ fn seconds(time: Duration) -> f64 {
 }
 
 fn gone<T>(_: T) -> anyhow::Error {
-    anyhow!("the writers' thread is gone")
+    anyhow!("the writer thread exited")
 }
 
 /// Renews all leases at about the same time; gives when each one's renewal was sent.
@@ -120,7 +123,7 @@ async fn renew(address: SocketAddr, leases: u32) -> anyhow::Result<Vec<Instant>>
     }
     let mut sent = Vec::new();
     for stream in streams {
-        sent.extend(stream.await.context("a stream of renewals")??);
+        sent.extend(stream.await.context("keep-alive stream")??);
     }
     Ok(sent)
 }
@@ -175,7 +178,7 @@ fn see_them_go(
     for (id, (seen, due)) in watch.seen.iter().zip(due).enumerate() {
         let seen = seen.context("a key is left")?;
         let by = seen.checked_duration_since(*due).with_context(|| {
-            format!("lease {} has ended {:?} early", id + 1, due.duration_since(seen))
+            format!("lease {} expired {:?} early", id + 1, due.duration_since(seen))
         })?;
         late.record(u64::try_from(by.as_micros())?)?;
         last = last.max(seen);
@@ -219,10 +222,11 @@ impl Watch {
         for event in &response.events {
             ensure!(event.r#type() == EventType::Delete, "a leased key was put");
             let key = event.kv.as_ref().context("an event without a key")?.key.clone();
-            let id = std::str::from_utf8(&key)?.strip_prefix(PREFIX).context("another key")?;
+            let id = std::str::from_utf8(&key)?.strip_prefix(PREFIX).context("unexpected key")?;
             let slot = self.seen.get_mut(id.parse::<usize>()?.wrapping_sub(1));
-            let slot = slot.with_context(|| format!("key {id} is not one of ours"))?;
-            ensure!(slot.replace(now).is_none(), "key {id} went twice");
+            let slot =
+                slot.with_context(|| format!("key {id} was not written by this benchmark"))?;
+            ensure!(slot.replace(now).is_none(), "key {id} was deleted twice");
             self.missing -= 1;
         }
         Ok(())

@@ -121,7 +121,10 @@ async fn client(
         let mut now = sent;
         for id in ids.clone() {
             let (answered, ttl) = stream.next().await?;
-            ensure!(answered == i64::from(id) && ttl > 0, "lease {id}: told {ttl} of {answered}");
+            ensure!(
+                answered == i64::from(id) && ttl > 0,
+                "renewing lease {id} returned TTL {ttl} for lease {answered}"
+            );
             now = clock::now();
             let mut tally = tally.borrow_mut();
             tally.latency(now - sent);
@@ -156,7 +159,7 @@ impl Stream {
     pub(super) async fn next(&mut self) -> anyhow::Result<(i64, i64)> {
         loop {
             if let Some(message) = self.messages.next()? {
-                let told = LeaseKeepAliveResponse::decode(message).context("decode an answer")?;
+                let told = LeaseKeepAliveResponse::decode(message).context("decode a response")?;
                 return Ok((told.id, told.ttl));
             }
             let chunk = self.duplex.next().await?.context("the server has ended a stream")?;

@@ -16,38 +16,35 @@ use crate::server::Spec;
 
 pub const HELP: &str = "\
 Scenarios:
-  memory      --leases leases that live long, granted by --clients clients at a time. What one takes
-              is the growth of resident memory from the first tenth, which is granted before
-              and not counted, so that what a server sets up once is not in it.
-  keep-alive  --clients clients, each with a lease and a stream of its own, ten on a connection,
-              keep their leases alive as fast as they are answered, for --seconds. Then a hundredth
-              of them with a hundred leases each, all renewed at once, as etcd's own clients do.
-              Then one client with one lease, alone.
-  expiry      --expiring leases with a key each. All are renewed in one burst and run out --ttl
-              seconds later, within about a second; a watcher sees their keys go. Meanwhile puts of
-              other keys are due at --put-rate a second, and for --seconds before, to compare with.
+  memory      --clients clients grant --leases long-lived leases. Memory per lease is the growth in
+              RSS after the first tenth, which excludes one-time allocations.
+  keep-alive  --clients clients, each with one lease and stream, 10 per connection, renew at full
+              speed for --seconds. Then 1 % as many clients renew 100 leases each in bursts, as
+              etcd's Go client does. Then one client renews one lease.
+  expiry      --expiring leases with one key each are renewed in one burst and expire --ttl seconds
+              later, while a watcher records the deletions. Other keys are written at --put-rate
+              during the expiry, and for --seconds before it as a baseline.
 
-A lease is due its TTL after its last renewal was sent, so nothing may be gone before that: a key
-that is ends the run with an error. What is gone later than that is late by so much. CPU is the
-server's user and system time until it rests; in expiry without what its puts take where nothing
-expires.
+A lease is due one TTL after its last renewal was sent. An earlier deletion fails the run; a later
+one counts as lateness. CPU is the server's user and system time until it is idle. In expiry, the
+baseline cost of the puts is subtracted.
 
 Examples:
-  All scenarios, Keelson against etcd, three rounds in turns:
+  All scenarios, Keelson against etcd, three alternating rounds:
     keelson-bench lease --keelson target/release/keelson --etcd /usr/bin/etcd
 
-  100,000 leases that end in the same second; etcd takes two minutes for that:
+  100,000 leases that expire in the same second; etcd takes two minutes for that:
     keelson-bench lease --keelson target/release/keelson --etcd /usr/bin/etcd \\
         --scenarios expiry --expiring 100000 --ttl 60 --rounds 1";
 
 /// What is run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 enum Scenario {
-    /// Many leases that live
+    /// Memory per lease
     Memory,
-    /// Many clients that keep theirs alive
+    /// Keep-alive throughput
     KeepAlive,
-    /// Many leases that run out in the same second
+    /// Many leases that expire in the same second
     Expiry,
 }
 
@@ -56,32 +53,31 @@ enum Scenario {
 pub struct Options {
     #[command(flatten)]
     pub programs: Programs,
-    /// What to run, in this order
+    /// Scenarios to run, in order
     #[arg(long, value_enum, value_delimiter = ',', default_value = "memory,keep-alive,expiry")]
     scenarios: Vec<Scenario>,
-    /// Times that everything is repeated
+    /// Number of rounds
     #[arg(long, default_value_t = 3)]
     rounds: usize,
-    /// Seconds that are kept alive for, and written for before leases run out
+    /// Duration of `keep-alive` and of the baseline writes of `expiry`, in seconds
     #[arg(long, default_value_t = 4.0)]
     seconds: f64,
-    /// Clients at a time
+    /// Number of concurrent clients
     #[arg(long, default_value_t = 1000)]
     clients: usize,
-    /// Leases of `memory`
+    /// Number of leases in `memory`
     #[arg(long, default_value_t = 100_000)]
     leases: u32,
-    /// Leases of `expiry`
+    /// Number of leases in `expiry`
     #[arg(long, default_value_t = 20_000)]
     expiring: u32,
-    /// Seconds that the leases of `expiry` live: long enough to make them, to put their keys and to
-    /// write for --seconds
+    /// Lease TTL in `expiry`, in seconds; must cover the grants, their puts and --seconds
     #[arg(long, default_value_t = 20)]
     ttl: u32,
-    /// Puts a second beside leases that run out
+    /// Puts per second during `expiry`
     #[arg(long, default_value_t = 500.0)]
     put_rate: f64,
-    /// Also write everything, each round included, to this file
+    /// Also write the results of every round to this JSON file
     #[arg(long)]
     json: Option<PathBuf>,
 }
@@ -92,7 +88,7 @@ impl Options {
         ensure!(self.clients > 0, "--clients must be at least 1");
         ensure!(self.leases >= 10, "--leases must be at least 10");
         ensure!(self.expiring > 0, "--expiring must be at least 1");
-        ensure!(self.ttl >= 2, "--ttl must be at least 2, etcd's least");
+        ensure!(self.ttl >= 2, "--ttl must be at least 2, etcd's minimum");
         ensure!(self.seconds.is_finite() && self.seconds > 0.0, "--seconds must be above 0");
         ensure!(self.put_rate.is_finite() && self.put_rate > 0.0, "--put-rate must be above 0");
         Ok(())

@@ -164,7 +164,7 @@ async fn drive(
     }
     let unfinished = client::join(tasks, shared.deadline(GRACE)).await;
     let mut tally = tally.borrow().clone();
-    (0..unfinished).for_each(|_| tally.error("no answer until the end".to_owned()));
+    (0..unfinished).for_each(|_| tally.error("no response before the run ended".to_owned()));
     if let Some(pacer) = &pacer {
         pacer.count_unstarted(&mut tally);
     }

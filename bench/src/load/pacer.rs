@@ -141,7 +141,7 @@ impl Pacer {
             let due = self.due_at(n);
             if self.shared.measured(due) && due < end {
                 tally.latency(end.saturating_duration_since(due));
-                tally.error("due, but not started before the end".to_owned());
+                tally.error("scheduled but not sent before the run ended".to_owned());
             }
         }
     }

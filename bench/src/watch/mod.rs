@@ -27,24 +27,21 @@ use scenario::Scenario;
 
 pub const HELP: &str = "\
 Scenarios:
-  one-key   --watchers on one key, --watchers-per-stream on each stream, the streams on --conns
-            connections; --rate puts of the key per second. One put is as many events as there are
-            watchers, so rate times watchers is what is asked of the server; when it is more than
-            it can do, lag grows and the events are counted until the last one has come.
-  spread    --spread-watchers over --keys keys, nine of ten on a single key and the others on a
-            hundred keys with a common prefix; --clients put random keys as fast as they can.
-            Once with the watchers and once without them, each on a server of its own.
-  stuck     --healthy watchers of everything, and --stuck streams whose clients take nothing from
-            their sockets once their watchers are there; writers as in spread. Once with the
-            stuck ones and once without them, each on a server of its own.
-  catch-up  One watcher from revision 2 on, after --history puts.
+  one-key   --watchers watch one key, with --watchers-per-stream per stream and --conns connections.
+            The key is written --rate times per second. If the server cannot deliver that many
+            events, lag grows and the measurement continues until the last event arrives.
+  spread    --spread-watchers watch --keys keys: 90 % one key, 10 % a prefix of 100 keys. --clients
+            put random keys at full speed. Runs with and without watchers, on separate servers.
+  stuck     --healthy watchers read all events, while the clients of --stuck streams stop reading.
+            Writers are as in spread. Runs with and without stuck streams, on separate servers.
+  catch-up  One watcher starts at revision 2 after --history puts.
 
-Lag is from the sending of a put to the arrival of its event. CPU is the server's user and system
-time, until it rests; in one-key that includes the puts, which are few. Every event that is due must
-come: those that have not come 30 seconds after the last put are shown as missing.
+Lag is the time from sending a put to receiving its event. CPU is the server's user and system time
+until it is idle; in one-key it includes the puts. Events that have not arrived 30 seconds after
+the last put are reported as missing.
 
 Examples:
-  All scenarios, Keelson against etcd, three rounds in turns:
+  All scenarios, Keelson against etcd, three alternating rounds:
     keelson-bench watch --keelson target/release/keelson --etcd /usr/bin/etcd
 
   10,000 streams of one watcher each instead of 100 of a hundred:
@@ -56,7 +53,7 @@ Examples:
 pub struct Options {
     #[command(flatten)]
     pub programs: Programs,
-    /// What to run, in this order
+    /// Scenarios to run, in order
     #[arg(
         long,
         value_enum,
@@ -64,16 +61,16 @@ pub struct Options {
         default_value = "one-key,spread,stuck,catch-up"
     )]
     scenarios: Vec<Scenario>,
-    /// Times that everything is repeated
+    /// Number of rounds
     #[arg(long, default_value_t = 3)]
     rounds: usize,
-    /// Seconds that are written for
+    /// Duration of the measured writes, in seconds
     #[arg(long, default_value_t = 4.0)]
     seconds: f64,
-    /// Seconds that are written for before that, not measured
+    /// Duration of the unmeasured warm-up writes, in seconds
     #[arg(long, default_value_t = 0.5)]
     warmup: f64,
-    /// Watchers of the key of `one-key`
+    /// Number of watchers in `one-key`
     #[arg(long, default_value_t = 10_000)]
     watchers: usize,
     /// Watchers that share a stream
@@ -88,25 +85,25 @@ pub struct Options {
     /// Clients that write as fast as they can in `spread` and `stuck`
     #[arg(long, default_value_t = 64)]
     clients: usize,
-    /// Keys of `spread` and `stuck`
+    /// Number of keys in `spread` and `stuck`
     #[arg(long, default_value_t = 100_000)]
     keys: u64,
-    /// Watchers of `spread`
+    /// Number of watchers in `spread`
     #[arg(long, default_value_t = 1000)]
     spread_watchers: usize,
-    /// Streams of `stuck` that are never read
+    /// Number of unread streams in `stuck`
     #[arg(long, default_value_t = 200)]
     stuck: usize,
-    /// Watchers of `stuck` that are read
+    /// Number of healthy watchers in `stuck`
     #[arg(long, default_value_t = 10)]
     healthy: usize,
-    /// Revisions of `catch-up`
+    /// Number of revisions in `catch-up`
     #[arg(long, default_value_t = 500_000)]
     history: u64,
-    /// Bytes of a value
+    /// Value size, in bytes
     #[arg(long, default_value_t = 64)]
     val_size: usize,
-    /// Also write everything, each round included, to this file
+    /// Also write the results of every round to this JSON file
     #[arg(long)]
     json: Option<PathBuf>,
 }
@@ -127,7 +124,7 @@ impl Options {
         ensure!(self.rate.is_finite() && self.rate > 0.0, "--rate must be above 0");
         ensure!(
             self.val_size >= scan::STAMP_BYTES,
-            "--val-size must be at least {}, for the time",
+            "--val-size must be at least {} to hold a timestamp",
             scan::STAMP_BYTES
         );
         ensure!(

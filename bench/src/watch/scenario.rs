@@ -39,9 +39,9 @@ const MIB: f64 = 1024.0 * 1024.0;
 pub(super) enum Scenario {
     /// Many watchers of one key
     OneKey,
-    /// Watchers of few among many keys
+    /// Watchers spread over many keys
     Spread,
-    /// Streams that nobody reads
+    /// Streams whose clients stop reading
     Stuck,
     /// A watcher that starts in the past
     CatchUp,
@@ -276,7 +276,7 @@ fn make_history(server: &Server, space: &KeySpace, puts: u64) -> anyhow::Result<
         rate: None,
         seed: 1,
     };
-    let report = load::run(&plan).context("make a history")?;
+    let report = load::run(&plan).context("write the history")?;
     ensure!(report.errors == 0, "puts failed: {:?}", report.error_texts);
     ensure!(report.answered == puts, "{} of {puts} puts were made", report.answered);
     Ok(())

@@ -140,7 +140,7 @@ impl Watchers {
             })
             .context("start the watchers' thread")?;
         let watchers = Self { seen, stop: Some(stop), thread: Some(thread) };
-        is_ready.recv().map_err(|_| anyhow!("the watchers' thread is gone"))??;
+        is_ready.recv().map_err(|_| anyhow!("the watcher thread exited"))??;
         Ok(watchers)
     }
 
@@ -154,7 +154,7 @@ impl Watchers {
             }
             let seen = self.seen.events.load(Ordering::Acquire);
             if seen >= events || begin.elapsed() >= patience {
-                ensure!(seen <= events, "{seen} events came where {events} were due");
+                ensure!(seen <= events, "received {seen} events, expected {events}");
                 return Ok(seen);
             }
             std::thread::sleep(POLL_TIME);
@@ -224,7 +224,10 @@ async fn open_all(address: SocketAddr, plan: Plan, seen: &Arc<Seen>) -> anyhow::
         if let Some(failure) = seen.failure.lock().unwrap_or_else(PoisonError::into_inner).clone() {
             return Err(anyhow!(failure));
         }
-        ensure!(begin.elapsed() < OPEN_TIME_MAX, "watchers are not there after {OPEN_TIME_MAX:?}");
+        ensure!(
+            begin.elapsed() < OPEN_TIME_MAX,
+            "watchers were not created within {OPEN_TIME_MAX:?}"
+        );
         tokio::time::sleep(POLL_TIME).await;
     }
     Ok(held)

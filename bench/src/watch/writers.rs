@@ -116,7 +116,7 @@ async fn open_loop(
         }
         // Those that are answered make room.
         while puts.try_join_next().is_some() {}
-        ensure!(puts.len() < UNDER_WAY_MAX, "{UNDER_WAY_MAX} puts wait for an answer");
+        ensure!(puts.len() < UNDER_WAY_MAX, "{UNDER_WAY_MAX} puts are awaiting a response");
         tokio::time::sleep_until((begin + due).into()).await;
         let (shared, mut connection) = (Rc::clone(shared), connection.clone());
         puts.spawn_local(async move { shared.put(&mut connection).await });

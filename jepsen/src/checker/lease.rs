@@ -20,7 +20,7 @@ pub fn check(history: &History) -> Verdict {
     }
     if !history.leases.is_empty() {
         let gone = history.leases.iter().filter(|look| !look.there && !look.was_gone).count();
-        found.note(format!("{gone} leases were seen to go"));
+        found.note(format!("{gone} leases expired"));
     }
     found.verdict(history.leases.len(), None)
 }

@@ -26,7 +26,7 @@ pub fn check(history: &History) -> Verdict {
             continue;
         }
         for section in lost {
-            let text = format!("{list} does not hold {} in the end", section.element);
+            let text = format!("the final read of {list} lacks {}", section.element);
             found.add("lost-update", text, [format!("{section:?}")]);
         }
         check_tokens(list, sections, &mut found);
@@ -35,12 +35,12 @@ pub fn check(history: &History) -> Verdict {
     let refused = history.sections.iter().filter(|s| s.added == Added::Refused).count();
     if !history.sections.is_empty() {
         found.note(format!(
-            "without token {lost_unguarded} of {unguarded} updates lost; {refused} refused by it; \
-             {stalled} holders stood still"
+            "{lost_unguarded} of {unguarded} unfenced updates lost; {refused} rejected by \
+             fencing; {stalled} holders stalled"
         ));
     }
     let undecided = lists.keys().find(|list| !finals.contains_key(*list));
-    let undecided = undecided.map(|list| format!("nobody read {list} in the end"));
+    let undecided = undecided.map(|list| format!("no final read of {list}"));
     found.verdict(history.sections.len(), undecided)
 }
 
@@ -78,7 +78,11 @@ fn check_list<'a>(
             }
             Some(_) => {}
             None => {
-                found.add("phantom-update", format!("nobody added {element} to {list}"), [""; 0]);
+                found.add(
+                    "phantom-update",
+                    format!("{element} was never added to {list}"),
+                    [""; 0],
+                );
             }
         }
     }
@@ -160,7 +164,7 @@ mod tests {
         ];
         let good = check(&history(&sections, &[(&guarded, "a d"), (&bare, "")]));
         assert!(good.is_clean(), "{good:?}");
-        assert!(good.note.unwrap().contains("without token 1 of 1 updates lost; 1 refused"));
+        assert!(good.note.unwrap().contains("1 of 1 unfenced updates lost; 1 rejected"));
         for (list, kind) in [
             ("d", "lost-update"),
             ("a d a", "duplicated-update"),

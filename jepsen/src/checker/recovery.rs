@@ -9,7 +9,7 @@ pub fn check(history: &History) -> Verdict {
     if let Some(what) = &history.unrecovered {
         found.add("no-recovery", what, [""; 0]);
     }
-    let undecided = (!history.ended).then(|| "the history was cut off".to_owned());
+    let undecided = (!history.ended).then(|| "the history is truncated".to_owned());
     found.verdict(history.ops.len(), undecided)
 }
 

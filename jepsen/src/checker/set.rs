@@ -140,7 +140,7 @@ impl Set<'_> {
         for element in seen {
             match self.attempts.get(element) {
                 None => {
-                    let text = format!("{name} shows {element}, which nobody added");
+                    let text = format!("{name} shows {element}, which was never added");
                     found.add("phantom-element", text, [read.op]);
                 }
                 Some(op) if matches!(op.outcome, Outcome::Unknown(_)) || op.changed() => {
@@ -150,7 +150,7 @@ impl Set<'_> {
                     }
                 }
                 Some(op) => {
-                    let text = format!("{name} shows {element}, whose adding failed");
+                    let text = format!("{name} shows {element}, whose add failed");
                     found.add("aborted-element", text, [*op, read.op]);
                 }
             }

@@ -49,7 +49,7 @@ pub fn check(history: &History) -> Verdict {
     check_writes(history, &log, &courses, &mut found);
     let told: usize = courses.values().map(|course| course.told.len()).sum();
     let undecided = (courses.is_empty() && history.start.workloads.iter().any(|w| w == "watch"))
-        .then(|| "nobody watched".to_owned());
+        .then(|| "no watchers".to_owned());
     found.verdict(told, undecided)
 }
 
@@ -110,7 +110,7 @@ fn enter<'a>(log: &mut Log<'a>, revision: i64, entry: Entry<'a>, found: &mut Fin
     let known = log.entry(revision).or_insert_with(|| Entry { ..entry });
     if known.events != entry.events {
         let text = format!(
-            "watchers {} and {} were told different things of revision {revision}",
+            "watchers {} and {} received different events for revision {revision}",
             known.watcher, entry.watcher
         );
         let both = known.events.iter().chain(entry.events);
@@ -126,7 +126,9 @@ fn check_gaps(watcher: usize, course: &Course, log: &Log<'_>, found: &mut Findin
         while told.next_if(|told| *told < revision).is_some() {}
         if told.next_if_eq(&revision).is_none() {
             let other = log[revision].watcher;
-            let text = format!("watcher {watcher} missed {revision}, of which {other} was told");
+            let text = format!(
+                "watcher {watcher} missed revision {revision}, which watcher {other} received"
+            );
             found.add("event-missed", text, [""; 0]);
         }
     }
@@ -138,7 +140,7 @@ fn replay(log: &Log<'_>, found: &mut Findings) {
     let mut last = None;
     for (revision, entry) in log {
         if last.is_some_and(|last| last + 1 != *revision) {
-            let text = format!("nobody was told of what lies before {revision}");
+            let text = format!("no watcher received the revision before {revision}");
             found.add("revision-missed", text, [""; 0]);
             // What comes later cannot be judged by what is known.
             return;
@@ -152,7 +154,7 @@ fn replay(log: &Log<'_>, found: &mut Findings) {
                 (now.create, now.version) == expected && now.modified == *revision
             });
             if !fits || event.before.as_ref() != before {
-                let text = format!("it does not follow on {before:?}");
+                let text = format!("the event does not follow {before:?}");
                 found.add("wrong-event", text, [format!("{event:?}")]);
             }
             match now {
@@ -188,7 +190,7 @@ fn check_writes(
         let told: Vec<_> = log.get(&revision).into_iter().flat_map(|e| e.events).collect();
         let told: Vec<_> = told.iter().map(|e| (e.key.as_str(), digest_of(e))).collect();
         if told != changes(op) {
-            let text = format!("revision {revision} is told as {told:?}");
+            let text = format!("revision {revision} was delivered as {told:?}");
             found.add("write-told-otherwise", text, [op]);
         }
     }
@@ -197,14 +199,18 @@ fn check_writes(
             let Some(now) = &event.now else { continue };
             match writers.get(&(event.key.as_str(), now.digest)) {
                 None => {
-                    let text = format!("nobody wrote what is told of {revision}");
+                    let text = format!("no write explains the events of revision {revision}");
                     found.add("phantom-event", text, [format!("{event:?}")]);
                 }
                 Some(op) if matches!(op.outcome, Outcome::Fail(_)) => {
-                    found.add("aborted-event", format!("told at {revision}"), [op]);
+                    found.add("aborted-event", format!("delivered at revision {revision}"), [op]);
                 }
                 Some(op) if op.invoked > entry.at => {
-                    found.add("event-before-its-write", format!("told at {revision}"), [op]);
+                    found.add(
+                        "event-before-its-write",
+                        format!("delivered at revision {revision}"),
+                        [op],
+                    );
                 }
                 Some(_) => {}
             }

@@ -11,13 +11,13 @@ use crate::report::RoundReport;
 
 #[derive(Debug, clap::Args)]
 pub(super) struct Options {
-    /// Files that `run` has written
+    /// History files written by `run`
     #[arg(required = true)]
     files: Vec<PathBuf>,
-    /// Longest time for the search for an order
+    /// Time limit for the linearizability check
     #[arg(long, value_parser = duration, default_value = "60s")]
     check_time: Duration,
-    /// Form of the results
+    /// Output format
     #[arg(short = 'w', long, value_enum, default_value = "text")]
     write_out: Format,
 }

@@ -24,11 +24,11 @@ const VARIABLE: &str = "KEELSON_DEFECT";
 /// A promise that a program built with `planted-defects` can be told to break.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum Defect {
-    /// A write is answered while it is still in the process's memory
+    /// A write is acknowledged before it reaches the WAL file
     AnswerBeforeSync,
-    /// A leader answers reads without asking whether it still leads
+    /// A leader serves reads without confirming its leadership
     UnconfirmedRead,
-    /// A vote is promised and not kept over a restart
+    /// A vote is not persisted
     ForgottenVote,
 }
 
@@ -53,27 +53,27 @@ impl Defect {
 
 #[derive(Debug, clap::Args)]
 pub(super) struct Options {
-    /// A program built with --features planted-defects [default: keelson beside this one]
+    /// Binary built with --features planted-defects [default: keelson next to this binary]
     #[arg(long)]
     binary: Option<PathBuf>,
-    /// Which ones
+    /// Defects to test
     #[arg(long, value_enum, value_delimiter = ',', default_values = ["answer-before-sync", "unconfirmed-read", "forgotten-vote"])]
     defect: Vec<Defect>,
-    /// Time within which each must be caught
+    /// Time limit for detecting each defect
     #[arg(long, value_parser = duration, default_value = "10m")]
     within: Duration,
-    /// Time of load and faults in a round
+    /// Duration of each round
     #[arg(long, value_parser = duration, default_value = "20s")]
     round: Duration,
     #[command(flatten)]
     members: MemberOptions,
-    /// Where schedules and requests come from [default: a fresh one]
+    /// Seed for faults and requests [default: random]
     #[arg(long)]
     seed: Option<u64>,
-    /// Folder for histories, logs and data; take one on a real disk
+    /// Directory for histories, logs and data; use a real disk
     #[arg(long, default_value = "target/jepsen-defects")]
     out: PathBuf,
-    /// Form of the results
+    /// Output format
     #[arg(short = 'w', long, value_enum, default_value = "text")]
     write_out: Format,
 }
@@ -148,7 +148,7 @@ impl Options {
             },
             round: self.round,
             check_time_max: Duration::from_secs(60),
-            folder: folder.canonicalize().context("find the folder for files")?,
+            folder: folder.canonicalize().context("resolve the output directory")?,
             keep: false,
         })
     }

@@ -12,30 +12,30 @@ use crate::output::{progress, result};
 
 #[derive(Debug, clap::Args)]
 pub(super) struct Options {
-    /// What is measured; several are taken in turns
+    /// Servers to measure, alternately
     #[arg(long, value_enum, value_delimiter = ',', default_value = "keelson")]
     subject: Vec<Kind>,
-    /// Keelson's program [default: beside this one]
+    /// Path of the Keelson binary [default: next to this binary]
     #[arg(long)]
     keelson: Option<PathBuf>,
-    /// etcd's program [default: in $KEELSON_ETCD_DIR]
+    /// Path of the etcd binary [default: in $KEELSON_ETCD_DIR]
     #[arg(long)]
     etcd: Option<PathBuf>,
     #[command(flatten)]
     members: MemberOptions,
-    /// How the leader goes
+    /// How to remove the leader
     #[arg(long, value_enum, default_value = "kill")]
     method: Method,
-    /// Writes per second, due at fixed times
+    /// Writes per second, on a fixed schedule
     #[arg(long, default_value_t = 2000)]
     rate: u64,
-    /// Leaders lost of each subject
+    /// Number of failovers per server
     #[arg(long, default_value_t = 5)]
     rounds: u64,
-    /// Folder for data while clusters run; take one on a real disk
+    /// Directory for cluster data; use a real disk
     #[arg(long, default_value = "target/jepsen")]
     out: PathBuf,
-    /// Form of the results
+    /// Output format
     #[arg(short = 'w', long, value_enum, default_value = "text")]
     write_out: Format,
 }
@@ -43,7 +43,7 @@ pub(super) struct Options {
 impl Options {
     pub(super) fn run(self) -> anyhow::Result<bool> {
         ensure!(self.rate > 0 && self.rounds > 0, "--rate and --rounds must not be 0");
-        ensure!(self.members.nodes >= 3, "a leader is missed by others: --nodes 3 or 5");
+        ensure!(self.members.nodes >= 3, "failover needs --nodes 3 or 5");
         let subjects = self.subjects()?;
         let (guard, run) = leftovers::begin()?;
         let (network, _) = Network::make(self.members.network, &run, self.members.nodes)?;

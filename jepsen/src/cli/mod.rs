@@ -15,35 +15,35 @@ use crate::output::result;
 
 const EXAMPLES: &str = "\
 Examples:
-  Three members of ours, one round of a minute with everything that can go wrong:
+  Three Keelson members, one 60 s round, all faults:
     keelson-jepsen run --subject keelson --binary target/debug/keelson --nodes 3 --mix all
 
-  Real etcd (its folder in $KEELSON_ETCD_DIR) under the same, for an hour, to prove the harness:
+  etcd (from $KEELSON_ETCD_DIR) for an hour, to validate the harness:
     keelson-jepsen run --subject etcd --nodes 3 --mix kill,partition --time-limit 1h
 
-  The round that found something, once more: same schedule, same requests:
+  Repeat a round with the same faults and requests:
     keelson-jepsen run --subject keelson --nodes 3 --mix all --seed 421 --rounds 1 --keep
 
-  What that schedule is, without running it:
+  Print that round's fault schedule:
     keelson-jepsen schedule --mix all --nodes 3 --seed 421
 
-  A kept history, judged again:
+  Check a saved history:
     keelson-jepsen check target/jepsen/round-0001/history.jsonl
 
-  How long writes stop when the leader dies at 2,000 writes a second, ours and etcd in turns:
+  Compare the failover time of Keelson and etcd at 2,000 writes per second:
     keelson-jepsen failover --subject keelson,etcd --rate 2000 --rounds 10
 
-  Is the harness able to find anything? Broken programs, each to be caught within ten minutes:
+  Check that the harness detects each planted defect within ten minutes:
     jepsen/defects.sh
 
-A run needs root for network namespaces (partitions). Without it members live on loopback, and the
-mixes that cut links are refused. Exit code: 0 clean, 1 an anomaly was found (of `defects`: one was not), 2 could not run.";
+Partitions need root for network namespaces. Without root, members run on loopback and partition
+mixes are rejected. Exit codes: 0 clean, 1 anomaly found (for `defects`: defect missed), 2 error.";
 
-/// Finds out whether a store keeps its promises while its members are killed, paused and cut off.
+/// Test a cluster's consistency while its members are killed, paused and partitioned.
 ///
-/// It starts a cluster of real processes, lets clients read and write through every member,
-/// records what each was told, does harm by a schedule drawn from a seed, heals everything, reads
-/// all once more, and checks whether one correct store could have given all those answers.
+/// The harness starts real processes, sends reads and writes to every member, and injects faults
+/// from a seeded schedule. It then heals the cluster, reads all data, and checks the recorded
+/// history.
 #[derive(Debug, Parser)]
 #[command(name = "keelson-jepsen", version, after_help = EXAMPLES)]
 pub struct Cli {
@@ -53,19 +53,19 @@ pub struct Cli {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Start a cluster, load it, harm it, and check what it said
+    /// Start a cluster, apply load and faults, and check the history
     Run(run::Options),
-    /// Check histories that were kept
+    /// Check saved histories
     Check(check::Options),
-    /// Measure how long writes stop when the leader goes
+    /// Measure the write outage after the loss of a leader
     Failover(failover::Options),
-    /// Hunt planted defects: a program that is broken on purpose must be found out
+    /// Check that the harness detects planted defects
     Defects(defects::Options),
-    /// Print the faults that a seed stands for
+    /// Print the fault schedule of a seed
     Schedule(schedule::Options),
     /// List the mixes of faults
     Mixes,
-    /// Remove members, namespaces and folders that dead runs left; runs that live are not touched
+    /// Remove processes, namespaces and directories left by terminated runs
     Clean,
 }
 
@@ -95,7 +95,7 @@ impl Cli {
             }
             Command::Clean => {
                 let cleaned = leftovers::clean()?;
-                result(format_args!("removed what {} dead runs left", cleaned.len()));
+                result(format_args!("cleaned up after {} terminated runs", cleaned.len()));
                 cleaned.iter().for_each(result);
                 Ok(true)
             }
@@ -106,13 +106,14 @@ impl Cli {
 /// A length of time: `90s`, `5m`, `1h`, or seconds without a unit.
 fn duration(text: &str) -> Result<std::time::Duration, String> {
     let digits = text.trim_end_matches(|c: char| c.is_ascii_alphabetic());
-    let number: u64 = digits.parse().map_err(|_| format!("{text:?} is not like 90s, 5m or 1h"))?;
+    let number: u64 =
+        digits.parse().map_err(|_| format!("{text:?} is not a duration such as 90s, 5m or 1h"))?;
     let millis = match &text[digits.len()..] {
         "ms" => 1,
         "" | "s" => 1000,
         "m" => 60_000,
         "h" => 3_600_000,
-        unit => return Err(format!("there is no unit {unit:?}, but ms, s, m, h")),
+        unit => return Err(format!("unknown unit {unit:?}: use ms, s, m or h")),
     };
     let millis = number.checked_mul(millis).ok_or_else(|| format!("{text} is too long"))?;
     Ok(std::time::Duration::from_millis(millis))

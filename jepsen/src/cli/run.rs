@@ -17,10 +17,11 @@ use crate::workload::{Deadlines, Load, Workload};
 
 #[derive(Debug, clap::Args)]
 pub(super) struct Options {
-    /// What is under test
+    /// Server to test
     #[arg(long, value_enum, default_value = "keelson")]
     subject: Kind,
-    /// Its program [default: keelson beside this one, or etcd in $KEELSON_ETCD_DIR]
+    /// Path of the server binary [default: keelson next to this binary, or etcd in
+    /// $KEELSON_ETCD_DIR]
     #[arg(long)]
     binary: Option<PathBuf>,
     #[command(flatten)]
@@ -34,23 +35,23 @@ pub(super) struct Options {
         hide_possible_values = true
     )]
     mix: Vec<Mix>,
-    /// What clients do
+    /// Workloads to run
     #[arg(long, value_enum, value_delimiter = ',', default_values = ["register", "set", "append", "watch"])]
     workload: Vec<Workload>,
-    /// Clients of each member
+    /// Number of clients per member
     #[arg(long, default_value_t = 5)]
     clients: usize,
-    /// Requests per second of all clients together, if members answer quickly
+    /// Target request rate of all clients together, per second
     #[arg(long, default_value_t = 1000)]
     rate: u64,
-    /// Longest wait for the answer to a read. Keep it shorter than pauses, so that a member that
-    /// wakes up finds a fresh read
+    /// Read timeout; keep it shorter than pauses, so that a resumed member has a recent read
+    /// pending
     #[arg(long, value_parser = duration, default_value = "1s")]
     read_timeout: Duration,
-    /// Longest wait for the answer to a write
+    /// Write timeout
     #[arg(long, value_parser = duration, default_value = "3s")]
     write_timeout: Duration,
-    /// Time of load and faults in a round; each round has a fresh cluster
+    /// Duration of each round; each round uses a new cluster
     #[arg(long, value_parser = duration, default_value = "60s")]
     round: Duration,
     /// Rounds [default: 1, or as many as begin within --time-limit]
@@ -59,23 +60,22 @@ pub(super) struct Options {
     /// No round begins after this time
     #[arg(long, value_parser = duration)]
     time_limit: Option<Duration>,
-    /// Where schedule and requests come from; round N has seed + N - 1 [default: a fresh one]
+    /// Seed for faults and requests; round N uses seed + N - 1 [default: random]
     #[arg(long)]
     seed: Option<u64>,
-    /// Goes on after a round with an anomaly
+    /// Continue after a round with an anomaly
     #[arg(long)]
     keep_going: bool,
-    /// Keeps the files of clean rounds too
+    /// Also keep the files of clean rounds
     #[arg(long)]
     keep: bool,
-    /// Folder for histories, logs and data. Take one on a real disk: on tmpfs a sync costs nothing
-    /// and proves nothing
+    /// Directory for histories, logs and data; use a real disk, since fsync does nothing on tmpfs
     #[arg(long, default_value = "target/jepsen")]
     out: PathBuf,
-    /// Longest time for the search for an order, in each round
+    /// Time limit for the linearizability check of each round
     #[arg(long, value_parser = duration, default_value = "60s")]
     check_time: Duration,
-    /// Form of the results
+    /// Output format
     #[arg(short = 'w', long, value_enum, default_value = "text")]
     write_out: Format,
 }
@@ -135,7 +135,7 @@ impl Options {
             load,
             round: self.round,
             check_time_max: self.check_time,
-            folder: self.out.canonicalize().context("find the folder for files")?,
+            folder: self.out.canonicalize().context("resolve the output directory")?,
             keep: self.keep,
         })
     }

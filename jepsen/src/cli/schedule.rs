@@ -14,13 +14,13 @@ pub(super) struct Options {
     /// Number of members
     #[arg(long, default_value_t = 3)]
     nodes: usize,
-    /// Where the schedule comes from
+    /// Seed for the schedule
     #[arg(long)]
     seed: u64,
     /// Length of a round
     #[arg(long, value_parser = duration, default_value = "60s")]
     round: Duration,
-    /// Milliseconds without a heartbeat until a member stands for election
+    /// Election timeout, in milliseconds
     #[arg(long, default_value_t = 1000)]
     election_timeout: u64,
     /// For members on loopback: without faults that cut links

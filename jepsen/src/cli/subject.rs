@@ -10,13 +10,13 @@ pub(super) struct MemberOptions {
     /// Number of members: 1, 3 or 5 (at most 9)
     #[arg(long, default_value_t = 3)]
     pub nodes: usize,
-    /// Where members live
+    /// Network mode
     #[arg(long, value_enum, default_value = "auto")]
     pub network: Mode,
     /// Milliseconds between heartbeats
     #[arg(long, default_value_t = 100)]
     pub heartbeat_interval: u64,
-    /// Milliseconds without a heartbeat until a member stands for election
+    /// Election timeout, in milliseconds
     #[arg(long, default_value_t = 1000)]
     pub election_timeout: u64,
     /// One more flag for every member, as --extra-arg=--flag=value; may be repeated

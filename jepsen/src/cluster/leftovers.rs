@@ -194,7 +194,7 @@ fn remove(record: &Record) {
     }
     for folder in record.folders.iter().filter(|folder| folder.exists()) {
         if let Err(e) = remove_folder(folder) {
-            progress(format_args!("{} stays behind: {e}", folder.display()));
+            progress(format_args!("cannot remove {}: {e}", folder.display()));
         }
     }
 }
@@ -227,9 +227,9 @@ fn remove_namespace(name: &str) {
         Ok(output) if output.status.success() => {}
         Ok(output) => {
             let text = String::from_utf8_lossy(&output.stderr).into_owned();
-            progress(format_args!("namespace {name} stays behind: {}", text.trim()));
+            progress(format_args!("cannot remove namespace {name}: {}", text.trim()));
         }
-        Err(e) => progress(format_args!("namespace {name} stays behind: {e}")),
+        Err(e) => progress(format_args!("cannot remove namespace {name}: {e}")),
     }
 }
 
@@ -258,7 +258,7 @@ fn clean_up_on_signals() -> anyhow::Result<()> {
 fn abandon() -> ! {
     // The lock is held until the end, so that nobody starts another member meanwhile.
     let registry = registry();
-    progress("interrupted: removing members, namespaces and folders of this run");
+    progress("interrupted: removing this run's members, namespaces and directories");
     remove(&registry.record);
     if let Some(path) = &registry.path {
         std::fs::remove_file(path).ok();

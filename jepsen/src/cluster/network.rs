@@ -26,9 +26,9 @@ use super::subject::Place;
 /// What the user asks for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum Mode {
-    /// Namespaces where they are allowed, else loopback.
+    /// Network namespaces if permitted, otherwise loopback.
     Auto,
-    /// Namespaces or nothing.
+    /// Require network namespaces.
     Netns,
     /// Loopback: no partitions.
     Loopback,
@@ -60,7 +60,7 @@ impl Network {
     pub fn make(mode: Mode, run: &str, nodes: usize) -> anyhow::Result<(Self, Option<Reason>)> {
         ensure!((1..=9).contains(&nodes), "1 to 9 members, not {nodes}");
         match mode {
-            Mode::Loopback => Ok((Self::loopback(nodes)?, Some("as asked for".to_owned()))),
+            Mode::Loopback => Ok((Self::loopback(nodes)?, Some("as requested".to_owned()))),
             Mode::Netns => Ok((Self::namespaces(run, nodes)?, None)),
             Mode::Auto => match probe(run) {
                 Ok(()) => Ok((Self::namespaces(run, nodes)?, None)),

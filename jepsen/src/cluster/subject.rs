@@ -8,9 +8,9 @@ use clap::ValueEnum;
 /// Whose program it is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum Kind {
-    /// Ours.
+    /// Keelson.
     Keelson,
-    /// Real etcd, to prove the harness and to compare with.
+    /// etcd, as a reference.
     Etcd,
 }
 
@@ -59,15 +59,15 @@ impl Subject {
             (Some(path), _) => path.to_owned(),
             (None, Kind::Etcd) => {
                 let folder = std::env::var_os("KEELSON_ETCD_DIR").context(
-                    "give the program of etcd (--help has the option), or its folder in KEELSON_ETCD_DIR",
+                    "etcd not found: pass its path (see --help), or set KEELSON_ETCD_DIR to its \
+                     directory",
                 )?;
                 PathBuf::from(folder).join("etcd")
             }
-            (None, Kind::Keelson) => beside_us("keelson").context(
-                "give the program of keelson (--help has the option); it is not beside this one",
-            )?,
+            (None, Kind::Keelson) => beside_us("keelson")
+                .context("keelson not found next to this binary: pass its path (see --help)")?,
         };
-        ensure!(program.is_file(), "there is no program {}", program.display());
+        ensure!(program.is_file(), "binary not found: {}", program.display());
         // Members are started from other folders.
         program.canonicalize().with_context(|| format!("find {}", program.display()))
     }
@@ -139,6 +139,6 @@ mod tests {
     #[test]
     fn a_missing_program_is_named() {
         let error = Subject::find(Kind::Keelson, Some(Path::new("/no/such"))).unwrap_err();
-        assert_eq!(error.to_string(), "there is no program /no/such");
+        assert_eq!(error.to_string(), "binary not found: /no/such");
     }
 }

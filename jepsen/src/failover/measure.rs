@@ -58,7 +58,7 @@ async fn lose_leader(
 ) -> anyhow::Result<Round> {
     let load = Load::start(&cluster.endpoints(), clock, settings.rate).await;
     tokio::time::sleep(WARM_UP).await;
-    let Some(leader) = cluster.leader().await else { bail!("nobody leads after {WARM_UP:?}") };
+    let Some(leader) = cluster.leader().await else { bail!("no leader after {WARM_UP:?}") };
     let from = clock.nanos();
     settings.method.apply(cluster, leader).await?;
     let until = clock.elapsed() + RECOVERY_TIME_MAX;

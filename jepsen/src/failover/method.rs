@@ -14,11 +14,11 @@ pub enum Method {
     Kill,
     /// SIGTERM: a planned restart
     Term,
-    /// SIGSTOP: it hangs, its connections stay
+    /// SIGSTOP: connections stay open
     Pause,
-    /// Cut off from the other members (needs namespaces)
+    /// Network partition (needs namespaces)
     Isolate,
-    /// Asked to hand leadership to the next member
+    /// Leadership transfer to the next member
     Move,
 }
 
@@ -52,7 +52,7 @@ impl Method {
 }
 
 async fn move_leader(cluster: &Cluster, leader: usize) -> anyhow::Result<()> {
-    ensure!(cluster.len() > 1, "there is nobody to move leadership to");
+    ensure!(cluster.len() > 1, "no follower to transfer leadership to");
     let endpoints = cluster.endpoints();
     let next = (leader + 1) % cluster.len();
     let Some(target) = status(&endpoints.addresses[next]).await else {

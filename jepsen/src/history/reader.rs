@@ -63,7 +63,7 @@ fn take(history: &mut History, open: &mut HashMap<u64, usize>, line: Line) -> an
         Event::Start(start) => history.start = start,
         Event::Invoke { op, process, node, life, request } => {
             let index = history.ops.len();
-            ensure!(open.insert(op, index).is_none(), "operation {op} is asked twice");
+            ensure!(open.insert(op, index).is_none(), "operation {op} is invoked twice");
             history.ops.push(Op {
                 id: op,
                 process,
@@ -106,10 +106,10 @@ fn close(
     outcome: Outcome,
 ) -> anyhow::Result<()> {
     let Some(index) = open.remove(&op) else {
-        bail!("operation {op} has an outcome but was not asked, or has two");
+        bail!("operation {op} completes twice, or without an invocation");
     };
     let op = history.ops.get_mut(index).context("an index of this history")?;
-    ensure!(t >= op.invoked, "operation {} is answered before it is asked", op.id);
+    ensure!(t >= op.invoked, "operation {} completes before its invocation", op.id);
     op.completed = t;
     op.life.1 = life.unwrap_or(op.life.0);
     op.outcome = outcome;
@@ -166,7 +166,10 @@ mod tests {
         let path = folder.path().join("h");
         std::fs::write(&path, "{\"t\":1,\"type\":\"fail\",\"op\":3,\"error\":\"x\"}\n").unwrap();
         let error = format!("{:#}", read(&path).unwrap_err());
-        assert!(error.contains("line 1: operation 3 has an outcome but was not asked"), "{error}");
+        assert!(
+            error.contains("line 1: operation 3 completes twice, or without an invocation"),
+            "{error}"
+        );
         std::fs::write(&path, "hello\n").unwrap();
         assert!(format!("{:#}", read(&path).unwrap_err()).contains("line 1"));
     }

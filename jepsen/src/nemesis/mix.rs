@@ -12,28 +12,28 @@ pub enum Mix {
     None,
     /// SIGKILL of one member, restart after up to 3 s
     Kill,
-    /// SIGKILL of whoever leads, restart after up to 3 s
+    /// SIGKILL of the leader, restart after up to 3 s
     KillLeader,
-    /// SIGKILL of all members at once, restart: loses what was answered before it was synced
+    /// SIGKILL and restart of all members at once; detects writes acknowledged too early
     KillAll,
-    /// SIGKILL of the leader, then of the others in quick succession while they vote, each
-    /// restarted at once: a vote that was not durable is given twice
+    /// SIGKILL of the leader, then of the others during the election; detects votes that were not
+    /// persisted
     KillElection,
     /// SIGSTOP of one member for up to 8 s
     Pause,
-    /// SIGSTOP of whoever leads, longer than an election takes; its own clients go on asking, so
-    /// that it answers at once when it wakes up: catches stale reads
+    /// SIGSTOP of the leader for longer than an election, with requests pending; detects stale
+    /// reads
     PauseLeader,
-    /// Links between members dead in both directions: halves, one alone, a bridge, a ring
+    /// Two-way partitions: halves, one isolated member, a bridge, a ring
     Partition,
-    /// Links between members dead in one direction
+    /// One-way partitions
     PartitionOneWay,
     /// The leader cut off from all others, in one or both directions
     IsolateLeader,
-    /// All of the above by turns, some at the same time
+    /// All of the above, sometimes overlapping
     All,
-    /// The wall clock of one member, or of all, an hour ahead or behind for a while. Not in `all`,
-    /// as members run with libfaketime then
+    /// Wall clock steps of one hour on one or all members; needs libfaketime and is not part of
+    /// `all`
     Clock,
 }
 

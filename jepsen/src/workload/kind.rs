@@ -14,9 +14,9 @@ pub enum Workload {
     Append,
     /// Transactions that change several keys at once, and watchers of everything
     Watch,
-    /// Sections that a lock guards, with and without a token; not beside others but lease
+    /// Critical sections with and without fencing tokens; combines only with `lease`
     Lock,
-    /// Leases that are renewed for a while and then run out; not beside others but lock
+    /// Leases that are renewed and then expire; combines only with `lock`
     Lease,
 }
 
@@ -45,10 +45,10 @@ impl Workload {
     /// They cannot.
     pub fn check(workloads: &[Self]) -> anyhow::Result<()> {
         let leased = workloads.iter().filter(|workload| workload.is_leased()).count();
-        ensure!(!workloads.is_empty(), "--workload must name one");
+        ensure!(!workloads.is_empty(), "--workload must not be empty");
         ensure!(
             leased == 0 || leased == workloads.len(),
-            "lock and lease make revisions of their own: give them without other workloads"
+            "the lock and lease workloads create extra revisions: run them without other workloads"
         );
         Ok(())
     }

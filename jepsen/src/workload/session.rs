@@ -80,8 +80,8 @@ impl Session {
                 }
                 refused(&status, is_write)
             }
-            Err(_) if is_write => Outcome::Unknown("no answer in time".to_owned()),
-            Err(_) => Outcome::Fail("no answer in time".to_owned()),
+            Err(_) if is_write => Outcome::Unknown("request timed out".to_owned()),
+            Err(_) => Outcome::Fail("request timed out".to_owned()),
         };
         recorder.complete(ticket, self.endpoints.life(self.node), outcome.clone());
         if is_write && matches!(outcome, Outcome::Ok(_)) {
@@ -192,7 +192,8 @@ async fn answered<T>(
     convert: impl FnOnce(T) -> (Header, Option<Answer>),
 ) -> Result<Response, Status> {
     let (header, answer) = convert(call.await?.into_inner());
-    let answer = answer.ok_or_else(|| Status::unknown("the answer does not fit the request"))?;
+    let answer =
+        answer.ok_or_else(|| Status::unknown("the response does not match the request"))?;
     Ok(Response { header, answer })
 }
 

@@ -103,7 +103,7 @@ impl Watchers {
         };
         let in_time = tokio::time::timeout(patience, all).await.is_ok();
         let left = self.tasks.len();
-        ensure!(in_time, "{left} watchers are never told of revision {revision}");
+        ensure!(in_time, "{left} watchers never received revision {revision}");
         Ok(())
     }
 }

@@ -24,7 +24,7 @@ pub enum Error {
     #[error("no endpoint given")]
     NoEndpoint,
     /// An endpoint is not a URL.
-    #[error("endpoint {endpoint:?} is not a url")]
+    #[error("endpoint {endpoint:?} is not a valid URL")]
     BadEndpoint {
         /// What was given.
         endpoint: String,
@@ -171,7 +171,7 @@ mod tests {
     #[tokio::test]
     async fn a_bad_endpoint_is_named() {
         let error = Client::connect(&["127.0.0.1:1", "http://a b"]).await.unwrap_err();
-        assert_eq!(error.to_string(), "endpoint \"http://a b\" is not a url");
+        assert_eq!(error.to_string(), "endpoint \"http://a b\" is not a valid URL");
     }
 
     #[tokio::test]

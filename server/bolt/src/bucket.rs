@@ -25,7 +25,7 @@ impl<'a, S: Source> Bucket<'a, S> {
         page: &Page,
         value: &[u8],
     ) -> Result<Self, Error> {
-        let short = || page.bad(0, "holds a bucket that is cut short".to_owned());
+        let short = || page.bad(0, "contains a truncated bucket".to_owned());
         match u64_at(value, 0).filter(|_| value.len() >= BUCKET).ok_or_else(short)? {
             0 => {
                 let inside = value.get(BUCKET..).ok_or_else(short)?.to_vec();
@@ -33,7 +33,7 @@ impl<'a, S: Source> Bucket<'a, S> {
                 if root.is_leaf() {
                     return Ok(Self { database, root });
                 }
-                Err(page.bad(0, "holds a bucket with a branch inside".to_owned()))
+                Err(page.bad(0, "contains an inline bucket with a branch page".to_owned()))
             }
             root => Self::at(database, root),
         }

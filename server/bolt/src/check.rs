@@ -75,7 +75,7 @@ impl<S: Source> Walk<'_, S> {
         let pages = bytes.len() as u64 / u64::from(self.database.meta().page_size);
         for page in id..id + pages {
             if !self.seen.insert(page) {
-                let what = "is in use at two places".to_owned();
+                let what = "is referenced twice".to_owned();
                 return Err(Error::Corrupt { page, offset: self.database.offset(page), what });
             }
         }
@@ -86,7 +86,7 @@ impl<S: Source> Walk<'_, S> {
 
     fn page(&mut self, page: &Page, within: Within<'_>, place: Place) -> Result<(), Error> {
         if place.depth > DEPTH_MAX {
-            return Err(page.bad(0, format!("lies more than {DEPTH_MAX} pages deep")));
+            return Err(page.bad(0, format!("is nested more than {DEPTH_MAX} pages deep")));
         }
         let below = Place { depth: place.depth + 1, ..place };
         let mut before: Option<&[u8]> = None;
@@ -97,7 +97,9 @@ impl<S: Source> Walk<'_, S> {
             // kilobytes of buckets in buckets would take years to look at.
             let (start, end) = page.extent(index)?;
             if start < free_from {
-                return Err(page.bad(index, format!("element {index} lies in the one before it")));
+                return Err(
+                    page.bad(index, format!("element {index} overlaps the previous element"))
+                );
             }
             free_from = end;
             let follows = before.map_or(key >= within.from, |before| key > before);
@@ -143,7 +145,7 @@ impl<S: Source> Walk<'_, S> {
         let bytes = self.database.raw_page(id)?;
         let header = Header::decode(&bytes).expect("a page is longer than its header");
         if header.flags != FREE_PAGE {
-            return Err(bad(format!("is no list of free pages (flags {:#x})", header.flags)));
+            return Err(bad(format!("is not a freelist page (flags {:#x})", header.flags)));
         }
         let mut numbers = bytes[HEADER..].chunks_exact(8).map(|number| u64_at(number, 0));
         let count = match header.count {
@@ -151,11 +153,11 @@ impl<S: Source> Walk<'_, S> {
             count => u64::from(count),
         };
         if count > numbers.len() as u64 {
-            return Err(bad(format!("has no room for {count} free pages")));
+            return Err(bad(format!("is too small for {count} freelist entries")));
         }
         for free in numbers.flatten().take(usize::try_from(count).unwrap_or(usize::MAX)) {
             if free < 2 || free >= self.database.meta().pages || !self.seen.insert(free) {
-                return Err(bad(format!("lists page {free} as free, which it cannot be")));
+                return Err(bad(format!("lists invalid page {free} as free")));
             }
         }
         Ok(())

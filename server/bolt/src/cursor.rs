@@ -128,7 +128,7 @@ impl<'a, S: Source> Cursor<'a, S> {
     fn descend(&mut self, child: u64) -> Result<(), Error> {
         if self.below.len() >= DEPTH_MAX {
             let page = self.page();
-            return Err(page.bad(0, format!("lies more than {DEPTH_MAX} levels deep")));
+            return Err(page.bad(0, format!("is nested more than {DEPTH_MAX} levels deep")));
         }
         self.below.push((self.bucket.database.page(child, false)?, 0));
         Ok(())

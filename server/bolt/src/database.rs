@@ -68,22 +68,25 @@ impl<S: Source> Database<S> {
         let offset = self.offset(id);
         let bad = |what: String| Error::Corrupt { page: id, offset, what };
         if id < 2 || id >= self.meta.pages {
-            return Err(bad(format!("is named, but there are pages 2 to {}", self.meta.pages)));
+            return Err(bad(format!("is outside the valid range 2 to {}", self.meta.pages)));
         }
         let page_size = u64::from(self.meta.page_size);
         let mut bytes = vec![0; usize::try_from(page_size).expect("32 bits")];
         read(&self.source, &mut bytes, offset)?;
         let header = Header::decode(&bytes).expect("a page is longer than its header");
         if header.id != id {
-            return Err(bad(format!("says that it is page {}", header.id)));
+            return Err(bad(format!("has page id {} in its header", header.id)));
         }
         let pages = u64::from(header.overflow) + 1;
         if pages > self.meta.pages - id {
-            return Err(bad(format!("overflows into {} pages, beyond the end", pages - 1)));
+            return Err(bad(format!(
+                "has {} overflow pages, which extend past the end of the file",
+                pages - 1
+            )));
         }
         let len = pages * page_size;
         if len > PAGE_BYTES_MAX {
-            return Err(bad(format!("takes {len} bytes; at most {PAGE_BYTES_MAX} are read")));
+            return Err(bad(format!("has {len} bytes; the limit is {PAGE_BYTES_MAX}")));
         }
         let first = bytes.len();
         bytes.resize(usize::try_from(len).expect("bounded above"), 0);
@@ -114,7 +117,7 @@ fn newest_meta(source: &impl Source, len: u64) -> Result<Meta, Error> {
                 let meta = meta_at(source, len, u64::from(size), 1)?;
                 found = found.or(meta.ok().filter(|meta| meta.page_size == size));
             }
-            found.ok_or("is not to be found")
+            found.ok_or("was not found")
         }
     };
     match (first, second) {
@@ -132,12 +135,12 @@ fn meta_at(
 ) -> Result<Result<Meta, &'static str>, Error> {
     let mut bytes = [0; HEADER + META];
     if offset + (HEADER + META) as u64 > len {
-        return Ok(Err("is not there"));
+        return Ok(Err("is missing"));
     }
     read(source, &mut bytes, offset)?;
     let header = Header::decode(&bytes).expect("long enough");
     if header.id != id || header.flags & META_PAGE == 0 {
-        return Ok(Err("is no meta page"));
+        return Ok(Err("is not a meta page"));
     }
     Ok(Meta::decode(&bytes[HEADER..]))
 }

@@ -17,7 +17,7 @@ pub enum Error {
         source: io::Error,
     },
     /// Neither of the two places where a database says what it is holds anything valid.
-    #[error("no database: page 0 (offset 0) {first}, page 1 {second}")]
+    #[error("not a bbolt database: page 0 (offset 0) {first}, page 1 {second}")]
     NoMeta {
         /// What is wrong with the first.
         first: &'static str,
@@ -25,7 +25,7 @@ pub enum Error {
         second: &'static str,
     },
     /// The file is shorter than it says.
-    #[error("cut short: the pages take {want} bytes, there are {got}")]
+    #[error("truncated: expected {want} bytes, found {got}")]
     CutShort {
         /// Bytes that there should be.
         want: u64,

@@ -93,12 +93,12 @@ pub(crate) struct Meta {
 impl Meta {
     /// From the bytes behind the page's header; says what is wrong otherwise.
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, &'static str> {
-        let short = "is cut short";
+        let short = "is truncated";
         if u32_at(bytes, 0).ok_or(short)? != MAGIC {
-            return Err("does not begin as one does");
+            return Err("has a wrong magic number");
         }
         if u32_at(bytes, 4).ok_or(short)? != VERSION {
-            return Err("is of another version");
+            return Err("has an unsupported version");
         }
         let sum = u64_at(bytes, META - 8).ok_or(short)?;
         if sum != fnv1a(bytes.get(..META - 8).ok_or(short)?) {
@@ -113,10 +113,10 @@ impl Meta {
             transaction: u64_at(bytes, 48).ok_or(short)?,
         };
         if !PAGE_SIZES.contains(&meta.page_size) || !meta.page_size.is_power_of_two() {
-            return Err("has an impossible page size");
+            return Err("has an invalid page size");
         }
         if meta.pages.checked_mul(u64::from(meta.page_size)).is_none() {
-            return Err("counts more pages than there can be");
+            return Err("has an invalid page count");
         }
         Ok(meta)
     }
@@ -241,6 +241,6 @@ mod tests {
             assert!(Meta::decode(&flipped).is_err(), "bit {bit}");
         }
         let odd = Meta { page_size: 4097, ..meta };
-        assert_eq!(Meta::decode(&odd.encode()), Err("has an impossible page size"));
+        assert_eq!(Meta::decode(&odd.encode()), Err("has an invalid page size"));
     }
 }

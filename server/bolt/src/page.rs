@@ -33,7 +33,7 @@ impl Page {
             return Err(bad("is empty".to_owned()));
         }
         if HEADER + ELEMENT * count > bytes.len() {
-            return Err(bad(format!("has no room for {count} elements")));
+            return Err(bad(format!("is too small for {count} elements")));
         }
         Ok(Self { id, offset, is_leaf, count, bytes })
     }
@@ -118,6 +118,6 @@ impl Page {
         let bytes = range.and_then(|(from, to)| self.bytes.get(from..to));
         bytes
             .filter(|_| at >= elements_end)
-            .ok_or_else(|| self.bad(index, format!("element {index} leads out of the page")))
+            .ok_or_else(|| self.bad(index, format!("element {index} extends past the page")))
     }
 }

@@ -190,7 +190,7 @@ impl Plan {
         check_lengths(name.len(), 0)?;
         self.end_bucket();
         if self.buckets.last().is_some_and(|last| last.name.as_slice() >= name) {
-            return Err(WriteError::Order("name of a bucket"));
+            return Err(WriteError::Order("bucket name"));
         }
         self.buckets.push(PlannedBucket { name: name.to_vec(), entries: 0, root: None });
         Ok(())
@@ -202,7 +202,7 @@ impl Plan {
     /// It is too long, or there is no bucket.
     pub fn entry(&mut self, key: usize, value: usize) -> Result<(), WriteError> {
         check_lengths(key, value)?;
-        let bucket = self.buckets.last_mut().ok_or(WriteError::Order("an entry of no bucket"))?;
+        let bucket = self.buckets.last_mut().ok_or(WriteError::Order("entry outside a bucket"))?;
         bucket.entries += 1;
         self.shape.entry(key, value, &mut self.closed);
         self.closed.clear();

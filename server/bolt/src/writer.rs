@@ -74,7 +74,7 @@ impl<W: Write> Writer<W> {
     pub fn bucket(&mut self, name: &[u8]) -> Result<(), WriteError> {
         self.end_bucket()?;
         if self.layout.buckets.get(self.begun).is_none_or(|planned| planned.name != name) {
-            return Err(WriteError::Unplanned("another bucket"));
+            return Err(WriteError::Unplanned("unexpected bucket"));
         }
         self.begun += 1;
         self.entries = 0;
@@ -87,7 +87,7 @@ impl<W: Write> Writer<W> {
     /// It is out of order, or something cannot be written.
     pub fn entry(&mut self, key: &[u8], value: &[u8]) -> Result<(), WriteError> {
         if self.begun == 0 {
-            return Err(WriteError::Order("an entry of no bucket"));
+            return Err(WriteError::Order("entry outside a bucket"));
         }
         self.entries += 1;
         self.add(0, key, value)
@@ -125,7 +125,7 @@ impl<W: Write> Writer<W> {
         };
         let pages = pages.max(self.shape.pages());
         if root != self.layout.root || pages != self.layout.pages {
-            return Err(WriteError::Unplanned("another length"));
+            return Err(WriteError::Unplanned("unexpected length"));
         }
         self.out.flush()?;
         Ok(self.out)
@@ -136,7 +136,7 @@ impl<W: Write> Writer<W> {
         let Some(index) = self.begun.checked_sub(1) else { return Ok(()) };
         let planned = &self.layout.buckets[index];
         if planned.entries != self.entries || planned.root != root {
-            return Err(WriteError::Unplanned("another bucket's worth of entries"));
+            return Err(WriteError::Unplanned("unexpected entries in a bucket"));
         }
         Ok(())
     }

@@ -98,7 +98,7 @@ fn the_older_meta_record_counts_when_the_newer_is_damaged() {
     let text = read(bytes).unwrap_err().to_string();
     assert_eq!(
         text,
-        "no database: page 0 (offset 0) is of another version, page 1 is not to be found"
+        "not a bbolt database: page 0 (offset 0) has an unsupported version, page 1 was not found"
     );
 }
 
@@ -127,7 +127,7 @@ fn garbage_is_no_database() {
     for len in [0, 1, 79, 80, 4096, 70_000] {
         for byte in [0, 0xff, 0xed] {
             let text = read(vec![byte; len]).unwrap_err().to_string();
-            assert!(text.starts_with("no database: "), "{text}");
+            assert!(text.starts_with("not a bbolt database: "), "{text}");
         }
     }
 }
@@ -138,7 +138,7 @@ fn errors_name_page_and_offset() {
     // The first leaf's first element: its key's position.
     bytes[3 * 4096 + 16 + 4 + 2] = 0xff;
     let text = read(bytes).unwrap_err().to_string();
-    assert_eq!(text, "page 3 at offset 12304: element 0 leads out of the page");
+    assert_eq!(text, "page 3 at offset 12304: element 0 extends past the page");
 }
 
 /// What a cursor and what a check say of a file that was changed.
@@ -167,12 +167,16 @@ fn each_page_is_where_it_belongs_and_nowhere_else() {
         bytes[branch + 40..branch + 48].copy_from_slice(&child);
     });
     assert!(walked.ends_with("key of element 0 is out of order"), "{walked}");
-    assert!(checked.ends_with("is in use at two places"), "{checked}");
+    assert!(checked.ends_with("is referenced twice"), "{checked}");
     for text in said(|bytes| bytes[3 * 4096] = 9) {
-        assert_eq!(text, "page 3 at offset 12288: says that it is page 9");
+        assert_eq!(text, "page 3 at offset 12288: has page id 9 in its header");
     }
     for text in said(|bytes| bytes[3 * 4096 + 14] = 1) {
-        assert_eq!(text, "page 3 at offset 12288: overflows into 65536 pages, beyond the end");
+        assert_eq!(
+            text,
+            "page 3 at offset 12288: has 65536 overflow pages, which extend past the end of the \
+             file"
+        );
     }
 }
 
@@ -214,5 +218,5 @@ fn no_two_elements_share_their_bytes() {
     bytes[key - 16] = 1;
     let len = bytes.len() as u64;
     let text = Database::open(bytes, len).unwrap().check(&mut |_| {}).unwrap_err().to_string();
-    assert!(text.ends_with("element 1 lies in the one before it"), "{text}");
+    assert!(text.ends_with("element 1 overlaps the previous element"), "{text}");
 }

@@ -53,7 +53,9 @@ impl Failure {
     }
 
     pub(crate) fn overdue(cause: Option<String>) -> Self {
-        let hint = cause.or_else(|| Some("the cluster did not answer in time; is there a leader? see `endpoint status --cluster`; --command-timeout waits longer".to_owned()));
+        let generic = "the request timed out; check for a leader with `endpoint status --cluster`, \
+                       or raise --command-timeout";
+        let hint = cause.or_else(|| Some(generic.to_owned()));
         Self { code: code::ERROR, text: OVERDUE.to_owned(), hint }
     }
 
@@ -106,8 +108,8 @@ impl From<Status> for Failure {
         }
         let message = status.message();
         if message.starts_with("h2 protocol error") || message.starts_with("transport error") {
-            let why =
-                "the connection broke: does the endpoint speak gRPC, and with TLS or without?";
+            let why = "the connection was closed: check the endpoint's port and scheme (http or https); \
+                 with TLS, check --cert and --key, and see the member's log";
             return Self::overdue(Some(format!("{why} ({message})")));
         }
         let hint = EtcdError::from_status(&status).and_then(hint_for).map(str::to_owned);
@@ -134,42 +136,42 @@ impl From<Status> for Failure {
 fn hint_for(error: EtcdError) -> Option<&'static str> {
     #[expect(clippy::wildcard_enum_match_arm, reason = "most errors say all there is to say")]
     let hint = match error {
-        EtcdError::UserEmpty => "authentication is on: log in with --user NAME:PASSWORD",
+        EtcdError::UserEmpty => "authentication is enabled: pass --user NAME:PASSWORD",
         EtcdError::AuthFailed => {
-            "check the name and the password; root resets one with `user passwd NAME`"
+            "check the user name and password; root can reset a password with `user passwd NAME`"
         }
         EtcdError::PermissionDenied => {
-            "the user's roles do not cover this; `user get NAME --detail` shows what they cover"
+            "the user's roles do not allow this; `user get NAME --detail` lists their permissions"
         }
-        EtcdError::InvalidAuthToken => "the login has ended; run the command again",
+        EtcdError::InvalidAuthToken => "the auth token is no longer valid; run the command again",
         EtcdError::NoSpace => {
             "delete and compact keys, or start members with a larger --quota-backend-bytes; `endpoint status -w table` shows sizes"
         }
-        EtcdError::Compacted => {
-            "history before the compacted revision is gone; leave out --rev, or ask for a later one"
-        }
+        EtcdError::Compacted => "that revision was compacted; omit --rev, or use a later revision",
         EtcdError::FutureRev => "no such revision yet; `get KEY -w json` shows the current one",
-        EtcdError::LeaseNotFound => "it ran out or was revoked; `lease list` shows those that live",
-        EtcdError::RootUserNotExist => "make one first: `user add root`",
+        EtcdError::LeaseNotFound => {
+            "the lease expired or was revoked; `lease list` shows active leases"
+        }
+        EtcdError::RootUserNotExist => "create it first: `user add root`",
         EtcdError::NoLeader
         | EtcdError::Timeout
         | EtcdError::TimeoutDueToLeaderFail
         | EtcdError::TimeoutDueToConnectionLost
         | EtcdError::Unhealthy => {
-            "is a majority of the members up? see `endpoint health --cluster`"
+            "check that a majority of members is running: `endpoint health --cluster`"
         }
-        EtcdError::RequestTooLarge => "members take larger ones with --max-request-bytes",
-        EtcdError::TooManyOps => "members take more with --max-txn-ops",
+        EtcdError::RequestTooLarge => "send less data, or raise the server's --max-request-bytes",
+        EtcdError::TooManyOps => "split the transaction, or raise the server's --max-txn-ops",
         EtcdError::NotLeader => {
-            "ask the leader: `endpoint status --cluster -w table` shows which one"
+            "send the request to the leader; `endpoint status --cluster -w table` shows it"
         }
         EtcdError::MemberNotFound => "`member list` shows the ids, in hexadecimal",
-        EtcdError::LearnerNotReady => "wait until it has caught up, and try again",
+        EtcdError::LearnerNotReady => "wait until the learner has caught up, then try again",
         EtcdError::MemberNotEnoughStarted => {
-            "a majority must stay started; start or remove the members that are down first"
+            "the change would lose quorum; first start or remove the members that are down"
         }
         EtcdError::Corrupt => {
-            "a member differs from the others; `endpoint hashkv --cluster` shows which"
+            "a member's data differs; compare them with `endpoint hashkv --cluster`"
         }
         _ => return None,
     };
@@ -185,8 +187,8 @@ mod tests {
         let failure = Failure::from(EtcdError::UserEmpty.status());
         assert_eq!(
             failure.report(),
-            "Error: etcdserver: user name is empty\n\
-             Hint: authentication is on: log in with --user NAME:PASSWORD\n"
+            "Error: etcdserver: user name is empty\nHint: authentication is enabled: pass --user \
+             NAME:PASSWORD\n"
         );
         assert_eq!(Failure::silent(5).report(), "");
         assert_eq!(Failure::bad_args("x").code, 128);

@@ -16,19 +16,19 @@ pub(crate) const ENV_PREFIX: &str = "ETCDCTL_";
 /// The flags of all commands. A variable counts where its flag is not given.
 #[derive(Args, Clone)]
 #[command(
-    next_help_heading = "Global options, each also a variable: ETCDCTL_ENDPOINTS for --endpoints"
+    next_help_heading = "Global options (also environment variables, such as ETCDCTL_ENDPOINTS)"
 )]
 pub(crate) struct Global {
-    /// Where members listen for clients, tried in turn: host:port, http://, https://, unix://
+    /// Client URLs, tried in order: host:port, http://, https:// or unix://
     #[arg(long, global = true, value_name = "ENDPOINT,...", value_delimiter = ',',
           default_value = "127.0.0.1:2379", action = clap::ArgAction::Append)]
     pub(crate) endpoints: Vec<String>,
-    /// How answers look: simple, json, fields, table or protobuf
+    /// Output format: simple, json, fields, table or protobuf
     #[arg(
         short,
         long,
         global = true,
-        value_name = "FORM",
+        value_name = "FORMAT",
         default_value = "simple",
         hide_default_value = false
     )]
@@ -36,7 +36,7 @@ pub(crate) struct Global {
     /// Show keys and values as \x61\x62
     #[arg(long, global = true)]
     pub(crate) hex: bool,
-    /// Log in as NAME:PASSWORD; asks for the password if there is none
+    /// User, as NAME or NAME:PASSWORD; prompts if no password is given
     #[arg(
         long,
         global = true,
@@ -45,10 +45,10 @@ pub(crate) struct Global {
         hide_default_value = true
     )]
     pub(crate) user: String,
-    /// The password, if --user is a name alone
+    /// Password for --user
     #[arg(long, global = true, default_value = "", hide_default_value = true)]
     pub(crate) password: String,
-    /// A token that was signed elsewhere, instead of a login
+    /// JWT to authenticate with, instead of --user
     #[arg(
         long,
         global = true,
@@ -57,51 +57,51 @@ pub(crate) struct Global {
         hide_default_value = true
     )]
     pub(crate) auth_jwt_token: String,
-    /// Trust servers whose certificate an authority in this file has signed
+    /// CA bundle (PEM) for verifying servers
     #[arg(long, global = true, value_name = "FILE", default_value = "", hide_default_value = true)]
     pub(crate) cacert: String,
-    /// Show this certificate to servers
+    /// Client certificate (PEM)
     #[arg(long, global = true, value_name = "FILE", default_value = "", hide_default_value = true)]
     pub(crate) cert: String,
-    /// The key of --cert
+    /// Private key (PEM) for --cert
     #[arg(long, global = true, value_name = "FILE", default_value = "", hide_default_value = true)]
     pub(crate) key: String,
-    /// Do not check who the server is: for trying things out only
+    /// Skip verification of server certificates; for testing only
     #[arg(long, global = true)]
     pub(crate) insecure_skip_tls_verify: bool,
-    /// Do not secure endpoints without a scheme, unless certificates are given
+    /// Connect without TLS to endpoints that have no scheme, unless certificates are given
     #[arg(long, global = true, num_args = 0..=1, require_equals = true, default_value = "true",
           default_missing_value = "true", value_parser = number::flag_bool,
           action = clap::ArgAction::Set, value_name = "BOOL")]
     pub(crate) insecure_transport: bool,
-    /// Longest wait for an answer, dialling aside
+    /// Timeout for a request, excluding the time to connect
     #[arg(long, global = true, value_name = "TIME", default_value = "5s",
           value_parser = duration::parse)]
     pub(crate) command_timeout: Duration,
-    /// Longest wait for a connection
+    /// Timeout for connecting
     #[arg(long, global = true, value_name = "TIME", default_value = "2s",
           value_parser = duration::parse)]
     pub(crate) dial_timeout: Duration,
-    /// Pause between two pings on a connection; never shorter than 10s
+    /// Interval between keepalive pings; values below 10s are raised to 10s
     #[arg(long, global = true, value_name = "TIME", default_value = "2s",
           value_parser = duration::parse)]
     pub(crate) keepalive_time: Duration,
-    /// Longest wait for the answer to a ping; 0 sends none
+    /// Timeout for a keepalive ping; 0 disables pings
     #[arg(long, global = true, value_name = "TIME", default_value = "6s",
           value_parser = duration::parse)]
     pub(crate) keepalive_timeout: Duration,
-    /// Largest request in bytes; 0 leaves it to the server
+    /// Maximum request size, in bytes; 0 means no client-side limit
     #[arg(long, global = true, value_name = "BYTES", default_value = "0",
           value_parser = number::flag_i64)]
     pub(crate) max_request_bytes: i64,
-    /// Largest answer in bytes; 0 for any
+    /// Maximum response size, in bytes; 0 means no limit
     #[arg(long, global = true, value_name = "BYTES", default_value = "0",
           value_parser = number::flag_i64)]
     pub(crate) max_recv_bytes: i64,
-    /// Say on standard error what is connected to
+    /// Log connection attempts to standard error
     #[arg(long, global = true)]
     pub(crate) debug: bool,
-    /// Find endpoints by SRV records of this domain (refused: name them with --endpoints)
+    /// DNS domain for SRV discovery (not supported: use --endpoints)
     #[arg(
         short = 'd',
         long,
@@ -111,10 +111,10 @@ pub(crate) struct Global {
         hide = true
     )]
     pub(crate) discovery_srv: String,
-    /// Part of the records' name
+    /// Suffix of the SRV service name
     #[arg(long, global = true, value_name = "NAME", default_value = "", hide = true)]
     pub(crate) discovery_srv_name: String,
-    /// Take records of unsecured endpoints
+    /// Accept SRV records of endpoints without TLS
     #[arg(long, global = true, num_args = 0..=1, require_equals = true, default_value = "true",
           default_missing_value = "true", value_parser = number::flag_bool,
           action = clap::ArgAction::Set, value_name = "BOOL", hide = true)]

@@ -5,14 +5,14 @@ use std::fmt::Display;
 /// The form that `-w` asks for.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
 pub enum Format {
-    /// A line of values.
+    /// One line of values.
     #[default]
     Simple,
     /// One line of JSON.
     Json,
-    /// A table with a frame.
+    /// A table.
     Table,
-    /// A line for each value, with its name.
+    /// One name and value per line.
     Fields,
 }
 

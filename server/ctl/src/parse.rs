@@ -19,7 +19,7 @@ use crate::order::arranged;
 /// The whole command line.
 #[derive(Parser)]
 #[command(
-    about = "Asks and changes a Keelson or etcd cluster, with etcdctl's commands and flags",
+    about = "Command-line client for Keelson and etcd, compatible with etcdctl",
     infer_subcommands = true,
     subcommand_required = true,
     arg_required_else_help = true,
@@ -32,8 +32,8 @@ use crate::order::arranged;
   --endpoints https://10.0.0.1:2379 --cacert ca.pem --user ann:secret get greeting
 
 Each command has its own --help, with examples. Commands may be shortened: `mem l` is `member list`.
-Exit codes: 0 done, 1 failed, 2 no connection or login, 3 input makes no sense, 4 not supported,
-5 interrupted, 128 wrong arguments."
+Exit codes: 0 success, 1 failure, 2 connection or login failed, 3 invalid input, 4 not supported,
+5 interrupted, 128 invalid arguments."
 )]
 struct Line {
     #[command(flatten)]
@@ -186,7 +186,7 @@ fn refused(name: &'static str, error: &clap::Error, from_vars: &[OsString]) -> P
         let is_ours = |given: &&OsString| given.to_str().is_some_and(|g| g.starts_with(&start));
         if from_vars.iter().any(|given| is_ours(&given)) {
             let variable = flag.to_ascii_uppercase().replace('-', "_");
-            failure.hint = Some(format!("the value is that of {ENV_PREFIX}{variable}"));
+            failure.hint = Some(format!("the value comes from {ENV_PREFIX}{variable}"));
         }
     }
     Parsed::Fail(failure)
@@ -254,7 +254,7 @@ pub(crate) fn mistake(name: &str, error: &clap::Error) -> Failure {
     let near = [ContextKind::SuggestedArg, ContextKind::SuggestedSubcommand];
     let near = near.into_iter().find_map(|kind| context(error, kind));
     let hint = match near {
-        Some(near) => format!("did you mean {near}? `{name} --help` shows all"),
+        Some(near) => format!("did you mean {near}? See `{name} --help`"),
         None => format!("`{name} --help` shows commands and flags"),
     };
     let code = match (error.kind(), &arg) {
@@ -314,7 +314,7 @@ mod tests {
         assert_eq!(
             failure.report(),
             "Error: invalid argument \"x\" for \"--dial-timeout\" flag: time: invalid duration \
-             \"x\"\nHint: the value is that of ETCDCTL_DIAL_TIMEOUT\n"
+             \"x\"\nHint: the value comes from ETCDCTL_DIAL_TIMEOUT\n"
         );
     }
 

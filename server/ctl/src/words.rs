@@ -43,11 +43,11 @@ fn closing(text: &str) -> Option<usize> {
 }
 
 fn open_quote(line: &str) -> Failure {
-    Failure::new(code::INVALID_INPUT, format!("a quote is not closed: {line}"))
+    Failure::new(code::INVALID_INPUT, format!("unterminated quote: {line}"))
 }
 
 fn bad_escape(line: &str) -> Failure {
-    Failure::new(code::INVALID_INPUT, format!("an escape that there is not: {line}"))
+    Failure::new(code::INVALID_INPUT, format!("invalid escape sequence: {line}"))
 }
 
 #[cfg(test)]

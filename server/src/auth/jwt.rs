@@ -69,7 +69,7 @@ impl JwtTokens {
         let method = settings.sign_method.name();
         let header = URL_SAFE_NO_PAD.encode(json!({ "alg": method, "typ": "JWT" }).to_string());
         let keys = Keys::load(settings)?;
-        tracing::info!(method, signs = keys.sign(), "tokens are signed ones");
+        tracing::info!(method, signs = keys.sign(), "using JWT auth tokens");
         let verified = Verified::default();
         Ok(Self { method, header, keys, ttl: settings.ttl, clock, verified })
     }

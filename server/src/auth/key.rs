@@ -171,14 +171,14 @@ fn secret(
 ) -> Result<Kind, KeyError> {
     let bytes = private.read()?;
     if bytes.is_empty() {
-        return Err(private.wrong("is empty: its content is the secret"));
+        return Err(private.wrong("is empty: it must contain the HMAC secret"));
     }
     if bytes.len() < SECRET_BYTES_WANTED {
         let wanted = SECRET_BYTES_WANTED;
-        tracing::warn!(file = %private, wanted, "the secret of tokens is short enough to be found");
+        tracing::warn!(file = %private, wanted, "the JWT secret is short enough to brute-force: use a longer one");
     }
     if let Some(public) = public {
-        tracing::warn!(file = %public, "a secret has no public key: this one is not used");
+        tracing::warn!(file = %public, "pub-key is ignored: HMAC uses only priv-key");
     }
     Ok(Kind::Secret(hmac::Key::new(algorithm, &bytes)))
 }
@@ -197,7 +197,7 @@ impl Reading {
         if let (Some(file), Some(given), Some(own)) = (public, &given, &own)
             && given != own
         {
-            return Err(file.wrong("does not belong to the key of priv-key: leave it out"));
+            return Err(file.wrong("does not match priv-key: correct or omit it"));
         }
         let key = own.or(given).expect("settings without any key are refused");
         let verification: &'static dyn VerificationAlgorithm = match self.algorithm {
@@ -236,7 +236,7 @@ impl Reading {
             (Algorithm::Ed25519, Pkcs8(der)) => {
                 Ed25519KeyPair::from_pkcs8_maybe_unchecked(der).map(Signer::Ed25519)
             }
-            _ => return Err(self.misfit(file, "it is of another kind")),
+            _ => return Err(self.misfit(file, "it has the wrong key type")),
         };
         read.map_err(|error| self.misfit(file, error))
     }
@@ -254,10 +254,10 @@ impl Reading {
                 if given == curve.id && is_point {
                     return Ok(point);
                 }
-                Err(self.misfit(file, "it is on another curve, or compressed"))
+                Err(self.misfit(file, "it uses the wrong curve, or a compressed point"))
             }
             (Algorithm::Ed25519, PublicKey::Ed25519(key)) if key.len() == 32 => Ok(key),
-            _ => Err(self.misfit(file, "it is of another kind")),
+            _ => Err(self.misfit(file, "it has the wrong key type")),
         }
     }
 }

@@ -89,18 +89,19 @@ impl KeyFile {
                 "EC PRIVATE KEY" => PrivateKey::Sec1(contents),
                 "ENCRYPTED PRIVATE KEY" => {
                     return Err(self.wrong(
-                        "the key is encrypted: give one that is not, readable by the member alone",
+                        "encrypted keys are not supported: decrypt it and restrict the file's \
+                         permissions",
                     ));
                 }
                 _ => continue,
             });
         }
-        Err(self.wrong("there is no private key in PEM (\"BEGIN ... PRIVATE KEY\") in it"))
+        Err(self.wrong("contains no PEM private key (\"BEGIN ... PRIVATE KEY\")"))
     }
 
     /// The first public key in PEM, or that of the first certificate.
     pub(super) fn public_key(&self, bytes: &[u8]) -> Result<PublicKey, KeyError> {
-        let damaged = |_| self.wrong("is damaged: its key cannot be read");
+        let damaged = |_| self.wrong("is malformed: the key cannot be parsed");
         for block in self.blocks(bytes)? {
             let der = &block.contents;
             return match block.label.as_str() {
@@ -114,11 +115,11 @@ impl KeyFile {
                 _ => continue,
             };
         }
-        Err(self.wrong("there is no public key in PEM (\"BEGIN PUBLIC KEY\") in it"))
+        Err(self.wrong("contains no PEM public key (\"BEGIN PUBLIC KEY\")"))
     }
 
     fn blocks(&self, bytes: &[u8]) -> Result<Vec<Pem>, KeyError> {
-        let damaged = |error| self.wrong(format!("is damaged: {error}"));
+        let damaged = |error| self.wrong(format!("is malformed: {error}"));
         Pem::iter_from_buffer(bytes).collect::<Result<_, _>>().map_err(damaged)
     }
 
@@ -134,14 +135,14 @@ impl KeyFile {
             }
             "1.3.101.112" => Ok(PublicKey::Ed25519(key.to_vec())),
             other => Err(self.wrong(format!(
-                "its kind of key, {other}, is none that tokens are signed with: RSA, ECDSA, Ed25519"
+                "unsupported key type {other}: JWT keys must be RSA, ECDSA or Ed25519"
             ))),
         }
     }
 
     fn rsa(&self, der: &[u8]) -> Result<PublicKey, KeyError> {
         let (_, key) = RSAPublicKey::from_der(der)
-            .map_err(|_| self.wrong("is damaged: its key cannot be read"))?;
+            .map_err(|_| self.wrong("is malformed: the key cannot be parsed"))?;
         let bytes = key.modulus.iter().skip_while(|byte| **byte == 0).count();
         Ok(PublicKey::Rsa { der: der.to_vec(), modulus_bits: 8 * bytes })
     }

@@ -61,7 +61,7 @@ pub(crate) enum PasswordError {
     #[error("bcrypt: password length exceeds 72 bytes")]
     TooLong,
     /// It ended in a panic, or the node stops.
-    #[error("hashing a password was broken off")]
+    #[error("password hashing was cancelled")]
     BrokenOff,
 }
 

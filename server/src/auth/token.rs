@@ -26,19 +26,19 @@ pub(crate) struct Holder {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum TokenError {
     /// It is nobody's, or is no more.
-    #[error("the token is unknown, or has ended")]
+    #[error("the token is unknown or expired")]
     Unknown,
     /// It has not the form of one.
     #[error("the token is malformed")]
     Malformed,
     /// It names another method than the configured one.
-    #[error("the token is signed by another method")]
+    #[error("the token uses a different signing method")]
     OtherMethod,
     /// Its signature is not of the key.
-    #[error("the token's signature does not fit")]
+    #[error("the token's signature is invalid")]
     WrongSignature,
     /// It lacks a claim, or one is of another kind.
-    #[error("the token does not say whose it is, at which revision, and for how long")]
+    #[error("the token lacks a username, revision or exp claim")]
     OtherClaims,
     /// Its time is over.
     #[error("the token has expired")]

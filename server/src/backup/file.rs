@@ -55,15 +55,15 @@ pub enum FileError {
     },
     /// It is no snapshot as `snapshot save` writes them.
     #[error(
-        "{path} has no hash at its end, so it cannot be told whether it is whole; if it is the \
-         database of a data directory (member/snap/db), say --skip-hash-check"
+        "{path} has no checksum, so it may be truncated; if it is member/snap/db from an etcd \
+         data directory, pass --skip-hash-check"
     )]
     NoHash {
         /// The file.
         path: PathBuf,
     },
     /// It has changed since it was written.
-    #[error("{path} is damaged: its SHA-256 is {got}, and was {want} when it was written")]
+    #[error("{path} is corrupt: its SHA-256 is {got}, expected {want}")]
     Hash {
         /// The file.
         path: PathBuf,
@@ -73,7 +73,7 @@ pub enum FileError {
         got: String,
     },
     /// It is not a database, or a damaged one.
-    #[error("{path} is damaged or no snapshot")]
+    #[error("{path} is corrupt or is not a snapshot")]
     Database {
         /// The file.
         path: PathBuf,
@@ -82,13 +82,13 @@ pub enum FileError {
         source: keelson_bolt::Error,
     },
     /// It is a database, but not etcd's.
-    #[error("{path} is no database of etcd's: there is no bucket \"key\" in it")]
+    #[error("{path} is not an etcd database: it has no \"key\" bucket")]
     NotEtcd {
         /// The file.
         path: PathBuf,
     },
     /// A record is not what etcd keeps.
-    #[error("{path} is damaged: bucket {bucket}, {key}")]
+    #[error("{path} is corrupt: bucket {bucket}, {key}")]
     Record {
         /// The file.
         path: PathBuf,
@@ -129,7 +129,11 @@ impl SnapshotFile {
     ) -> Result<Self, FileError> {
         let failed = |source| FileError::Io { path: path.to_owned(), source };
         let file = File::open(path).map_err(failed)?;
-        let len = file.metadata().map_err(failed)?.len();
+        let metadata = file.metadata().map_err(failed)?;
+        if metadata.is_dir() {
+            return Err(failed(io::ErrorKind::IsADirectory.into()));
+        }
+        let len = metadata.len();
         let has_hash = len % UNIT == HASH_LEN;
         let database_len = if has_hash { len - HASH_LEN } else { len };
         match (hash, has_hash) {

@@ -37,7 +37,7 @@ pub enum HashError {
     #[error(transparent)]
     File(#[from] FileError),
     /// It is not in the file yet.
-    #[error("revision {asked} is a future one: the file ends at revision {last}")]
+    #[error("revision {asked} is a future revision: the file ends at revision {last}")]
     Future {
         /// What was asked for.
         asked: i64,

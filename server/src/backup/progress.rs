@@ -18,9 +18,9 @@ impl Step {
     #[must_use]
     pub const fn text(self) -> &'static str {
         match self {
-            Self::Hashing => "verifying the hash",
+            Self::Hashing => "verifying the checksum",
             Self::Checking => "checking pages",
-            Self::Summing => "summing up",
+            Self::Summing => "computing the hash",
             Self::Restoring => "restoring",
         }
     }

@@ -76,12 +76,10 @@ pub enum RestoreError {
     #[error(transparent)]
     File(#[from] FileError),
     /// There is something already.
-    #[error("{0} is not empty: a restore makes a new directory; name another one, or remove it")]
+    #[error("{0} is not empty: restore into a new or empty directory")]
     NotEmpty(PathBuf),
     /// The revision would leave the numbers there are.
-    #[error(
-        "--bump-revision {bump}: the revision of the file is {revision}, and there is no such sum"
-    )]
+    #[error("--bump-revision {bump} is out of range for a snapshot at revision {revision}")]
     Bump {
         /// By how much.
         bump: i64,
@@ -89,7 +87,7 @@ pub enum RestoreError {
         revision: i64,
     },
     /// The file's history.
-    #[error("the snapshot's history does not fit together")]
+    #[error("the snapshot's history is inconsistent")]
     History(#[source] ImportError),
     /// The store that is made.
     #[error("building the store")]

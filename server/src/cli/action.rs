@@ -79,7 +79,8 @@ pub fn decide_with(
     if args.next_if(|first| first == "man").is_some() {
         return decide_man(args);
     }
-    let sources = Sources::new(args, vars);
+    let args: Vec<_> = args.collect();
+    let sources = Sources::new(args.iter().cloned(), vars);
     if sources.asks("help") {
         return Action::Print(help());
     }
@@ -90,15 +91,34 @@ pub fn decide_with(
         Ok(loaded) => Action::Serve { config: Box::new(loaded.config), notes: loaded.notes },
         Err(rejected) => Action::Fail {
             exit_code: rejected.exit_code(),
-            message: format!("{rejected}\nRun with --help for all flags."),
+            message: missing_subcommand(&args)
+                .unwrap_or_else(|| format!("{rejected}\nRun with --help for all flags.")),
         },
     }
 }
 
+/// A hint for a command line that starts like one of `keelson ctl` or `keelson utl`.
+fn missing_subcommand(args: &[OsString]) -> Option<String> {
+    let first = args.first()?.to_str()?.split('=').next()?;
+    if ["help", "version"].contains(&first) {
+        return Some(format!("{first:?} is not a server flag. Did you mean `keelson --{first}`?"));
+    }
+    let flag = first.strip_prefix("--").filter(|name| config::find(name).is_none());
+    let whole = super::whole();
+    let tool = whole.get_subcommands().find(|tool| match flag {
+        Some(_) => tool.get_arguments().any(|arg| arg.get_long() == flag),
+        None => tool.find_subcommand(first).is_some(),
+    })?;
+    let tool = tool.get_name();
+    Some(format!("{first:?} is not a server flag. Did you mean `keelson {tool} {first} ...`?"))
+}
+
 fn decide_man(args: impl IntoIterator<Item = OsString>) -> Action {
     match args.into_iter().collect::<Vec<_>>().as_slice() {
-        [folder] => Action::Man(PathBuf::from(folder)),
-        _ => Action::Fail { message: "keelson man takes a folder".to_owned(), exit_code: 2 },
+        [folder] if !folder.as_encoded_bytes().starts_with(b"-") => {
+            Action::Man(PathBuf::from(folder))
+        }
+        _ => Action::Fail { message: "Usage: keelson man <directory>".to_owned(), exit_code: 2 },
     }
 }
 
@@ -151,6 +171,23 @@ mod tests {
     }
 
     #[test]
+    fn a_command_without_ctl_or_utl_gets_a_hint() {
+        for (args, hint) in [
+            (&["put", "a", "b"][..], "`keelson ctl put ...`"),
+            (&["member", "list"], "`keelson ctl member ...`"),
+            (&["--endpoints=a:1", "get", "a"], "`keelson ctl --endpoints ...`"),
+            (&["verify", "--data-dir", "d"], "`keelson utl verify ...`"),
+            (&["--max-request-bytes=x"], "must be a whole number"),
+            (&["version"], "`keelson --version`"),
+            (&["nonsense"], "is not a flag"),
+            (&["man", "--help"], "Usage: keelson man"),
+        ] {
+            let Action::Fail { message, exit_code: 2 } = run(args, &[]) else { panic!("{args:?}") };
+            assert!(message.contains(hint), "{message}");
+        }
+    }
+
+    #[test]
     fn version_has_the_lines_that_scripts_cut() {
         let Action::Print(text) = run(&["--version"], &[]) else { panic!("prints") };
         let keys: Vec<_> = text.lines().map(|line| line.split(": ").next().unwrap()).collect();
@@ -180,7 +217,7 @@ mod tests {
             (
                 &["--name", "a", "--max-txn-ops=x", "--enable-log-rotation"],
                 2,
-                "2 settings are wrong:\n  \
+                "2 settings are invalid:\n  \
                  --enable-log-rotation: log rotation is not supported yet\n  \
                  --max-txn-ops: must be a whole number from 1 to 1000000; got \"x\"\n\
                  Run with --help for all flags.",

@@ -8,31 +8,31 @@ use crate::config::{Flag, Kind, SECTIONS, Support};
 const WIDTH: usize = 96;
 
 const USAGE: &str = "\
-keelson: a strongly consistent key-value store that speaks etcd's protocol
+keelson: a strongly consistent, etcd-compatible key-value store
 
 Usage: keelson [flags]
-       keelson ctl <command>    the client, etcdctl's commands; see keelson ctl --help
-       keelson utl <command>    backups, restores, checks of data; see keelson utl --help
-       keelson man <folder>     writes the manual pages there
+       keelson ctl <command>    client, like etcdctl; see keelson ctl --help
+       keelson utl <command>    offline tools, like etcdutl; see keelson utl --help
+       keelson man <directory>  write the man pages
 
 ";
 
 /// How to begin.
 pub(super) const EXAMPLES: &str = "\
-Quick start, on this machine alone:
-  keelson --data-dir /var/lib/keelson
+Quick start, on localhost:
+  keelson --data-dir ./keelson-data
   keelson ctl put greeting hello
   keelson ctl get greeting
 
-For other machines, say where to listen and how to be reached:
+To serve other machines, set the listen and advertise URLs:
   keelson --listen-client-urls http://0.0.0.0:2379 \\
           --advertise-client-urls http://10.0.0.5:2379
 ";
 
 const FORMS: &str = "
-Flags are etcd's: --flag value, --flag=value, one or two dashes; a boolean is --flag or
---flag=false. Each flag is a variable too (ETCD_DATA_DIR for --data-dir) and a key of the YAML
-file of --config-file; a flag and its variable must not be given together.
+Write --flag value or --flag=value, with one or two dashes. For a boolean, write --flag or
+--flag=false. Each flag is also an environment variable (ETCD_DATA_DIR for --data-dir) and a key
+in the YAML file named by --config-file. Do not set both a flag and its variable.
 Durations are written 100ms, 5s, 1h30m.
 ";
 
@@ -61,8 +61,8 @@ fn describe(out: &mut String, flag: &Flag) {
 /// What a flag does, with its default; or that it does nothing, and why.
 pub(super) fn meaning(flag: &Flag) -> String {
     let mut meaning = match flag.support {
-        Support::Alias(of) => format!("older name of --{of}"),
-        Support::Gate(gate) => format!("older form of --feature-gates={gate}=..."),
+        Support::Alias(of) => format!("deprecated alias of --{of}"),
+        Support::Gate(gate) => format!("deprecated form of --feature-gates={gate}=..."),
         Support::Used | Support::Partly(_) | Support::Inert(_) | Support::Missing(_) => {
             flag.help.to_owned()
         }
@@ -113,4 +113,37 @@ fn wrap(out: &mut String, text: &str) {
     }
     put(out, &line);
     put(out, "\n");
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn markdown() -> String {
+        let escape = |text: &str| text.replace('<', "&lt;").replace('*', "\\*").replace('|', "\\|");
+        let mut page = format!(
+            "# Server flags\n\n<!-- Generated from server/src/config/table; see CONTRIBUTING.md. -->\n\n\
+             `keelson --help` prints the same list.\n{FORMS}"
+        );
+        for section in SECTIONS {
+            page += &format!("\n## {}\n\n| Flag | Description |\n|---|---|\n", section.title);
+            for flag in section.flags {
+                let (value, meaning) = (placeholder(flag.kind), escape(&meaning(flag)));
+                page += &format!("| `--{}{value}` | {meaning} |\n", flag.name);
+            }
+        }
+        page
+    }
+
+    #[test]
+    fn the_flag_reference_is_current() {
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/flags.md");
+        if std::env::var_os("KEELSON_UPDATE_DOCS").is_some() {
+            std::fs::write(path, markdown()).unwrap();
+        }
+        assert!(
+            std::fs::read_to_string(path).unwrap() == markdown(),
+            "docs/flags.md is out of date: run this test with KEELSON_UPDATE_DOCS=1"
+        );
+    }
 }

@@ -92,7 +92,7 @@ mod tests {
     #[test]
     fn bars_and_lines_say_how_far() {
         assert_eq!(line("restoring", 50, 200), "restoring: 25% (50 of 200)\n");
-        assert_eq!(line("verifying the hash", 3, 0), "verifying the hash (3)\n");
+        assert_eq!(line("verifying the checksum", 3, 0), "verifying the checksum (3)\n");
         let text = bar("checking pages", 1, 2);
         assert_eq!(text.matches('#').count(), 20);
         assert_eq!(text.matches('.').count(), 20);

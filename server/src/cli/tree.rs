@@ -10,7 +10,7 @@ use crate::config::{Kind, SECTIONS, Support};
 #[must_use]
 pub fn whole() -> Command {
     let mut command = Command::new("keelson")
-        .about("A strongly consistent key-value store that speaks etcd's protocol")
+        .about("A strongly consistent, etcd-compatible key-value store")
         .after_help(super::help::EXAMPLES)
         .version(super::KEELSON_VERSION)
         .subcommand(keelson_ctl::command("keelson ctl").name("ctl"))

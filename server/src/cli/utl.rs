@@ -24,29 +24,31 @@ use crate::verify::Finding;
 
 const EXAMPLES: &str = "\
 Examples:
-  Back up a running member, and look at what was saved:
+  Back up a running member, and check the backup:
     keelson ctl --endpoints localhost:2379 snapshot save backup.db
     keelson utl snapshot status backup.db -w table
 
   Restore a single node, and start it:
-    keelson utl snapshot restore backup.db --data-dir /var/lib/keelson
-    keelson --data-dir /var/lib/keelson
+    keelson utl snapshot restore backup.db --data-dir /var/lib/keelson/data
+    keelson --data-dir /var/lib/keelson/data
 
   Restore a cluster: the same file on each machine, with each machine's own name and URL:
-    keelson utl snapshot restore backup.db --name a --data-dir /var/lib/keelson \\
+    keelson utl snapshot restore backup.db --name a --data-dir /var/lib/keelson/data \\
       --initial-cluster a=http://10.0.0.1:2380,b=http://10.0.0.2:2380,c=http://10.0.0.3:2380 \\
       --initial-advertise-peer-urls http://10.0.0.1:2380
 
-  Take over the data of an etcd that has been stopped:
+  Migrate the data of a cleanly stopped etcd:
     keelson utl snapshot restore /var/lib/etcd/member/snap/db --skip-hash-check \\
-      --bump-revision 0 --data-dir /var/lib/keelson";
+      --bump-revision 0 --data-dir /var/lib/keelson/data
 
-/// Works on the files of members that do not run.
+The user that runs the server must own the restored directories.";
+
+/// Offline tools for snapshots and data directories.
 #[derive(Clone, Debug, PartialEq, Eq, Parser)]
 #[command(name = "keelson utl", bin_name = "keelson utl", after_help = EXAMPLES)]
 pub struct Utl {
-    /// How the answer looks
-    #[arg(short, long, global = true, value_name = "FORM", value_enum, default_value_t)]
+    /// Output format
+    #[arg(short, long, global = true, value_name = "FORMAT", value_enum, default_value_t)]
     write_out: Format,
     #[command(subcommand)]
     command: Command,
@@ -54,14 +56,14 @@ pub struct Utl {
 
 #[derive(Clone, Debug, PartialEq, Eq, Subcommand)]
 enum Command {
-    /// Backups: keelson's and etcd's, which are the same.
+    /// Inspect and restore Keelson and etcd snapshots.
     #[command(subcommand, after_help = EXAMPLES)]
     Snapshot(Snapshot),
-    /// Hash the keys of a snapshot, as etcd hashes its own.
+    /// Hash the keys of a snapshot with etcd's algorithm.
     Hashkv(hashkv::HashkvArgs),
-    /// Verify the data directory of a member that does not run.
+    /// Verify the data directory of a stopped member.
     Verify(verify::VerifyArgs),
-    /// Give unused room on disk back: members do so while they run, and nothing is left to do.
+    /// Do nothing: Keelson reclaims disk space automatically.
     Defrag(DefragArgs),
     /// Print the version.
     Version,
@@ -69,21 +71,21 @@ enum Command {
 
 #[derive(Clone, Debug, PartialEq, Eq, Subcommand)]
 enum Snapshot {
-    /// Verify a snapshot, and say what is in it.
+    /// Verify a snapshot and print its hash, revision and size.
     Status(StatusArgs),
-    /// Make a member's data directory of a snapshot.
+    /// Create a member's data directory from a snapshot.
     Restore(RestoreArgs),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Args)]
 struct StatusArgs {
-    /// The snapshot; its pages are checked, and its hash if it has one
+    /// Snapshot file; its pages are verified, and its checksum if it has one
     file: PathBuf,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Args)]
 struct DefragArgs {
-    /// The data directory of a member that does not run
+    /// Data directory of a stopped member
     #[arg(long)]
     data_dir: PathBuf,
 }
@@ -91,27 +93,27 @@ struct DefragArgs {
 #[derive(Clone, Debug, PartialEq, Eq, Args)]
 #[command(after_help = EXAMPLES)]
 struct RestoreArgs {
-    /// The snapshot
+    /// Snapshot file
     file: PathBuf,
     /// The member's name
     #[arg(long, default_value = "default")]
     name: String,
-    /// The directory to make, new or empty [default: <name>.etcd]
+    /// Data directory to create; must be new or empty [default: <name>.etcd]
     #[arg(long)]
     data_dir: Option<String>,
-    /// Where the log goes, if not inside the data directory
+    /// WAL directory [default: inside the data directory]
     #[arg(long)]
     wal_dir: Option<String>,
-    /// All members that the cluster is to have [default: this one alone]
+    /// Members of the restored cluster, as name=peer-url,... [default: only this member]
     #[arg(long, value_name = "NAME=URL,...")]
     initial_cluster: Option<String>,
-    /// Part of the ids: another one keeps members of the former cluster out
+    /// Bootstrap token of the restored cluster; use the same one on all members
     #[arg(long)]
     initial_cluster_token: Option<String>,
-    /// Where the other members reach this one [default: http://localhost:2380]
+    /// Peer URLs of this member [default: http://localhost:2380]
     #[arg(long, value_name = "URL,...")]
     initial_advertise_peer_urls: Option<String>,
-    /// Take a file without a hash, such as member/snap/db of a stopped etcd
+    /// Accept a file without a checksum, such as member/snap/db of a stopped etcd
     #[arg(long, num_args = 0..=1, require_equals = true, default_value = "false",
           default_missing_value = "true", action = clap::ArgAction::Set)]
     skip_hash_check: bool,
@@ -120,12 +122,12 @@ struct RestoreArgs {
     /// revision or fencing token is issued twice]
     #[arg(long, value_parser = clap::value_parser!(i64).range(0..))]
     bump_revision: Option<i64>,
-    /// Everything up to the raised revision is compacted, so that watchers are told to begin anew;
-    /// always so where it is raised
+    /// Compact up to the raised revision, so that watchers must resynchronize; implied whenever the
+    /// revision is raised
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true",
           action = clap::ArgAction::Set)]
     mark_compacted: Option<bool>,
-    /// Of etcd's tool, without effect
+    /// Accepted for etcdutl compatibility; has no effect
     #[arg(long, hide = true)]
     initial_memory_map_size: Option<u64>,
 }
@@ -152,7 +154,7 @@ pub fn run(utl: &Utl, out: &mut dyn Write) -> Result<()> {
         Command::Version => Ok(versions()),
     };
     reporter.end();
-    out.write_all(done?.as_bytes()).context("writing the answer")
+    out.write_all(done?.as_bytes()).context("writing the output")
 }
 
 /// The lines that scripts cut, and our own version below them.
@@ -168,7 +170,7 @@ fn run_defrag(args: &DefragArgs) -> Result<String> {
     if !Stores::dir_that_counts(&RealDisk, &dir.join("member"))?.is_dir() {
         return Err(Finding::NoMember(dir.clone()).into());
     }
-    Ok(format!("Nothing to do in {}: members give unused room back by themselves\n", dir.display()))
+    Ok(format!("Nothing to do in {}: Keelson reclaims disk space automatically\n", dir.display()))
 }
 
 fn run_status(args: &StatusArgs, format: Format, reporter: &mut Reporter) -> Result<String> {
@@ -191,12 +193,12 @@ fn run_restore(args: &RestoreArgs, reporter: &mut Reporter) -> Result<String> {
     let (jump, bump_revision) = (args.bump_revision.is_none(), args.bump_revision.unwrap_or(1));
     match (args.mark_compacted, bump_revision) {
         (Some(true), 0) => bail!(
-            "--mark-compacted needs --bump-revision: at the file's own revision, what came after \
-             the backup would be taken for what will come"
+            "--mark-compacted needs --bump-revision greater than 0: otherwise revisions issued \
+             after the backup are reused"
         ),
         (Some(false), bump) if bump > 0 => bail!(
-            "--mark-compacted=false needs --bump-revision 0: between the two revisions there is \
-             nothing that could be watched"
+            "--mark-compacted=false needs --bump-revision 0: the skipped revisions have no \
+             history to watch"
         ),
         _ => {}
     }

@@ -91,7 +91,7 @@ fn take_value(
 fn stray_hint(word: &str) -> &'static str {
     match word {
         "true" | "false" => " (a boolean takes its value as --flag=false)",
-        "gateway" | "grpc-proxy" => " (the proxies of etcd are not supported)",
+        "gateway" | "grpc-proxy" => " (etcd's proxies are not supported)",
         _ => "",
     }
 }
@@ -160,7 +160,7 @@ mod tests {
                 "\"---x\" is not a flag",
                 "\"--=1\" is not a flag",
                 "--also-nope: unknown flag",
-                "\"gateway\" is not a flag (the proxies of etcd are not supported)",
+                "\"gateway\" is not a flag (etcd's proxies are not supported)",
                 "--wal-dir: needs a value",
             ]
         );

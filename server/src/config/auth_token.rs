@@ -101,7 +101,7 @@ impl SignMethod {
         let names = Self::ALL.map(Self::name).join(", ");
         Err(match name {
             "ES512" => "sign-method ES512 is not supported: use ES256, ES384 or EdDSA".to_owned(),
-            "none" => "sign-method none would take anybody's word: use a key".to_owned(),
+            "none" => "sign-method none would accept forged tokens: use a signing key".to_owned(),
             "" => format!("needs sign-method, one of {names}"),
             _ => format!("sign-method must be one of {names}; got {}", shown(name)),
         })
@@ -115,7 +115,7 @@ pub(super) fn parse(text: &str) -> Result<AuthToken, String> {
     let options: Vec<&str> = parts.collect();
     match kind {
         "simple" if options.is_empty() => Ok(AuthToken::Simple),
-        "simple" => Err(format!("simple has no options: leave out {}", shown(&options.join(",")))),
+        "simple" => Err(format!("simple takes no options: remove {}", shown(&options.join(",")))),
         "jwt" => Options::read(&options)?.settings().map(AuthToken::Jwt),
         _ => Err(format!(
             "must be simple, or jwt with options, such as \
@@ -140,7 +140,7 @@ impl<'a> Options<'a> {
         let mut wrong = Vec::new();
         for option in options {
             let Some((name, value)) = option.split_once('=').filter(|(_, v)| !v.is_empty()) else {
-                wrong.push(format!("an option is written name=value; got {}", shown(option)));
+                wrong.push(format!("options have the form name=value; got {}", shown(option)));
                 continue;
             };
             let place = match name {
@@ -150,7 +150,8 @@ impl<'a> Options<'a> {
                 "ttl" => &mut read.ttl,
                 _ => {
                     let known = "pub-key, priv-key, sign-method and ttl";
-                    wrong.push(format!("unknown option {}: there are {known}", shown(name)));
+                    wrong
+                        .push(format!("unknown option {}: valid options are {known}", shown(name)));
                     continue;
                 }
             };
@@ -192,11 +193,11 @@ impl<'a> Options<'a> {
         let name = method.name();
         match (self.pub_key, self.priv_key) {
             (_, None) if method.is_secret() => {
-                Err(format!("needs priv-key, a file whose content is the secret of {name}"))
+                Err(format!("needs priv-key, a file that contains the {name} secret"))
             }
-            (None, None) => Err(format!(
-                "needs priv-key to sign tokens with {name}, or pub-key to only check them"
-            )),
+            (None, None) => {
+                Err(format!("needs priv-key to sign {name} tokens, or pub-key to only verify them"))
+            }
             _ => Ok(()),
         }
     }

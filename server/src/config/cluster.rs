@@ -28,7 +28,7 @@ pub(super) fn parse(text: &str) -> Result<Vec<ClusterMember>, String> {
             return Err(format!("{part:?} is not of the form name=url"));
         };
         if name.is_empty() {
-            return Err(format!("{part:?} names no member"));
+            return Err(format!("{part:?} has an empty member name"));
         }
         let url = Url::parse(url)?;
         match members.iter_mut().find(|member| member.name == name) {

@@ -31,7 +31,7 @@ pub(super) fn parse(text: &str) -> Result<Duration, String> {
         return Err("a duration must not be negative".into());
     }
     if body.is_empty() {
-        return Err("a duration is missing, such as 100ms or 1h30m".into());
+        return Err("expected a duration, such as 100ms or 1h30m".into());
     }
     let mut nanos: u128 = 0;
     let mut rest = body;

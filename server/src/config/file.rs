@@ -88,7 +88,7 @@ impl FileSettings {
     fn take_all(&mut self, map: &Mapping) {
         for (key, value) in map {
             let Some(key) = key.as_str() else {
-                self.wrong("", "has a key that is not a text");
+                self.wrong("", "has a key that is not a string");
                 continue;
             };
             if matches!(value, Yaml::Null) {
@@ -179,7 +179,7 @@ fn text_of(flag: &Flag, value: &Yaml) -> Result<String, String> {
         }
         Yaml::Mapping(map) if flag.name == "feature-gates" => gates_text(map),
         Yaml::Null => Ok(String::new()),
-        Yaml::Mapping(_) | Yaml::Tagged(_) => Err("must be a plain value".to_owned()),
+        Yaml::Mapping(_) | Yaml::Tagged(_) => Err("must be a scalar".to_owned()),
     }
 }
 
@@ -264,8 +264,8 @@ mod tests {
     fn names_what_cannot_be_read() {
         for (text, wanted) in [
             ("- a", "the file: must be a mapping of flag names to values"),
-            ("1: a", "the file: has a key that is not a text"),
-            ("name: {a: b}", "name (in the file): must be a plain value"),
+            ("1: a", "the file: has a key that is not a string"),
+            ("name: {a: b}", "name (in the file): must be a scalar"),
             (
                 "warning-apply-duration: -1",
                 "warning-apply-duration (in the file): must be a number of nanoseconds",

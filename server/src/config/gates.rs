@@ -3,14 +3,14 @@
 /// Name, default, and why there is nothing to switch: either value is fine.
 const GATES: [(&str, bool, &str); 9] = [
     ("StopGRPCServiceOnDefrag", false, "defragmentation does not stop the service"),
-    ("InitialCorruptCheck", false, "a member is always compared with others when it starts"),
-    ("CompactHashCheck", false, "members are always compared after compactions"),
-    ("TxnModeWriteWithSharedBuffer", true, "transactions read through their own overlay"),
-    ("LeaseCheckpoint", false, "what is left of leases is always noted"),
-    ("LeaseCheckpointPersist", false, "what is left of leases is always kept"),
-    ("SetMemberLocalAddr", false, "connections to other members take any local address"),
+    ("InitialCorruptCheck", false, "data is always compared with peers at startup"),
+    ("CompactHashCheck", false, "data is always compared with peers after compactions"),
+    ("TxnModeWriteWithSharedBuffer", true, "transactions do not share a read buffer"),
+    ("LeaseCheckpoint", false, "lease checkpoints are always enabled"),
+    ("LeaseCheckpointPersist", false, "lease checkpoints are always persisted"),
+    ("SetMemberLocalAddr", false, "peer connections use any local address"),
     ("FastLeaseKeepAlive", true, "keep-alives are always fast"),
-    ("PriorityRequest", false, "requests that free space have room already"),
+    ("PriorityRequest", false, "requests that free space already have reserved capacity"),
 ];
 
 /// All of them: name, stage and value. Those that are on by default are betas.
@@ -42,10 +42,14 @@ fn check_one(part: &str) -> Result<Option<String>, String> {
     };
     let name = name.trim();
     if name == "AllAlpha" || name == "AllBeta" {
-        return if on { Err(format!("{name}: name the features one by one")) } else { Ok(None) };
+        return if on {
+            Err(format!("{name}: list each feature gate separately"))
+        } else {
+            Ok(None)
+        };
     }
     let Some((_, default, why)) = GATES.iter().find(|(known, ..)| *known == name) else {
-        return Err(format!("there is no feature gate {name:?}"));
+        return Err(format!("unknown feature gate {name:?}"));
     };
     if on == *default {
         return Ok(None);

@@ -104,7 +104,7 @@ impl Loader {
         self.mistakes.extend(arguments.mistakes);
         self.mistakes.extend(environment.mistakes);
         for name in &environment.unknown {
-            self.notes.push(format!("variable {name} belongs to no flag"));
+            self.notes.push(format!("unrecognized environment variable {name}"));
         }
         let mut given = Given::new();
         let mut clashes = Vec::new();
@@ -147,7 +147,7 @@ impl Loader {
         let read = file::parse(&text);
         self.mistakes.extend(read.mistakes);
         for key in read.unknown {
-            self.notes.push(format!("key {} of the file belongs to no flag", shown(&key)));
+            self.notes.push(format!("unrecognized key {} in the configuration file", shown(&key)));
         }
         read.given.into_iter().map(|(name, text)| (name, (text, Origin::File))).collect()
     }
@@ -194,7 +194,8 @@ impl Loader {
                 list.push_str(&text);
             }
             Some(_) => {
-                let text = format!("is an older name of --{of}, which is given too: remove it");
+                let text =
+                    format!("is a deprecated alias of --{of}, which is also set: remove one");
                 self.mistakes.push(Mistake::new(old, text));
                 return;
             }
@@ -202,7 +203,7 @@ impl Loader {
                 out.insert(of, (text, origin));
             }
         }
-        self.notes.push(format!("{old} is an older name of --{of}"));
+        self.notes.push(format!("{old} is a deprecated alias of --{of}"));
     }
 
     /// Reads every text as its flag's kind, and looks whether the flag does something.

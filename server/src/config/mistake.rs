@@ -55,7 +55,7 @@ impl Rejected {
         match self.mistakes.as_slice() {
             [only] => only.to_string(),
             many => {
-                let mut out = format!("{} settings are wrong:", many.len());
+                let mut out = format!("{} settings are invalid:", many.len());
                 for mistake in many {
                     out.push_str("\n  ");
                     out.push_str(&mistake.to_string());

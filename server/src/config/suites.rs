@@ -50,12 +50,12 @@ pub(super) fn refused(names: &[String]) -> Option<String> {
     let weak = WEAK.contains(&wrong.as_str());
     Some(match (weak, wrong.contains("RC4") || wrong.contains("3DES")) {
         (true, true) => {
-            format!("{wrong} is broken and not offered: leave it out; there are {list}")
+            format!("{wrong} is insecure and not supported: remove it; supported suites are {list}")
         }
         (true, false) => format!(
-            "{wrong} is not offered, as it has no forward secrecy or is in CBC mode: leave it out; \
-             there are {list}"
+            "{wrong} is not supported, because it has no forward secrecy or uses CBC mode: remove \
+             it; supported suites are {list}"
         ),
-        (false, _) => format!("{wrong:?} is no cipher suite that is known here; there are {list}"),
+        (false, _) => format!("unknown cipher suite {wrong:?}; supported suites are {list}"),
     })
 }

@@ -76,7 +76,10 @@ fn the_environment_is_read_and_clashes_with_flags() {
     assert_eq!(loaded.config.client.threads, 2);
     assert_eq!(
         loaded.notes,
-        ["variable ETCD_NO_SUCH belongs to no flag", "variable ETCD_VERSION belongs to no flag"]
+        [
+            "unrecognized environment variable ETCD_NO_SUCH",
+            "unrecognized environment variable ETCD_VERSION"
+        ]
     );
     let clash = load_all(&["--name=f"], &vars).unwrap_err();
     assert_eq!(clash.to_string(), "ETCD_NAME: is also given as --name: remove one of them");
@@ -103,7 +106,7 @@ fn a_file_replaces_all_other_sources() {
         loaded.notes,
         [
             "--config-file is given, so these are ignored: --max-txn-ops",
-            "key \"made-up\" of the file belongs to no flag",
+            "unrecognized key \"made-up\" in the configuration file",
         ]
     );
     let bad = load_file("name: ''\nclient-transport-security: {cert-file: /c}\n", &[]).unwrap_err();

@@ -130,7 +130,7 @@ pub(super) fn validate(config: &Config, found: &mut Vec<Mistake>) {
         found.push(Mistake::new("--tls-max-version", "must not be older than --tls-min-version"));
     }
     if config.tls.min_version == TlsVersion::Tls13 && !config.tls.cipher_suites.is_empty() {
-        let text = "has no meaning for TLS 1.3, which --tls-min-version demands: leave it out";
+        let text = "does not apply to TLS 1.3, which --tls-min-version requires: remove it";
         found.push(Mistake::new("--cipher-suites", text));
     }
 }
@@ -149,7 +149,7 @@ fn side(tls: &TransportSecurity, prefix: &str, found: &mut Vec<Mistake>) {
         found.push(Mistake::new(format!("--{prefix}{given}"), text));
     }
     if !tls.allowed_cn.is_empty() && !tls.allowed_hostname.is_empty() {
-        let text = format!("excludes --{prefix}cert-allowed-hostname: give one of them");
+        let text = format!("conflicts with --{prefix}cert-allowed-hostname: set only one");
         found.push(Mistake::new(format!("--{prefix}cert-allowed-cn"), text));
     }
     if tls.trusted_ca_file.is_some() {
@@ -163,7 +163,7 @@ fn side(tls: &TransportSecurity, prefix: &str, found: &mut Vec<Mistake>) {
         (format!("{of_clients}cert-allowed-hostname"), !tls.allowed_hostname.is_empty()),
     ] {
         if given {
-            let text = format!("needs --{prefix}trusted-ca-file, or no certificate is checked");
+            let text = format!("needs --{prefix}trusted-ca-file to verify certificates");
             found.push(Mistake::new(format!("--{name}"), text));
         }
     }
@@ -197,10 +197,8 @@ pub(super) fn authorities_to_connect(config: &Config, found: &mut Vec<Mistake>) 
     let others = config.member.initial_cluster.iter().filter(|m| m.name != config.member.name);
     let mut urls = others.flat_map(|member| &member.peer_urls);
     if let Some(url) = urls.find(|url| url.scheme.is_secured()) {
-        let text = format!(
-            "{url} needs --peer-trusted-ca-file, the authorities that other members' certificates \
-             are checked against, or --peer-auto-tls"
-        );
+        let text =
+            format!("{url} needs --peer-trusted-ca-file to verify peers, or --peer-auto-tls");
         found.push(Mistake::new("--initial-cluster", text));
     }
 }

@@ -66,16 +66,16 @@ impl Url {
             return Err(format!("{text:?} must start with http, https, unix or unixs"));
         };
         if rest.contains(|c: char| c.is_control() || c.is_whitespace()) {
-            return Err(format!("{text:?} must not contain blanks or control characters"));
+            return Err(format!("{text:?} must not contain spaces or control characters"));
         }
         if scheme.is_socket_file() {
             if rest.is_empty() {
-                return Err(format!("{text:?} names no socket"));
+                return Err(format!("{text:?} has no socket path"));
             }
             return Ok(Url { scheme, host: rest.to_owned(), port: 0 });
         }
         if rest.contains(['/', '?', '#', '@']) {
-            return Err(format!("{text:?} must be host and port alone, without a path"));
+            return Err(format!("{text:?} must have only a host and a port, without a path"));
         }
         let (host, port) = split_host_port(rest)
             .ok_or_else(|| format!("{text:?} does not have the form http://host:port"))?;

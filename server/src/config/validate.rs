@@ -76,7 +76,7 @@ pub(super) fn given_together(settings: &Settings) -> Vec<Mistake> {
     if settings.is_set("listen-client-urls") && !settings.is_set("advertise-client-urls") {
         found.push(Mistake::new(
             settings.setting("listen-client-urls"),
-            "needs --advertise-client-urls too, so that clients are told how to reach it",
+            "needs --advertise-client-urls too, the URLs at which clients reach this member",
         ));
     }
     found
@@ -179,7 +179,7 @@ fn addresses_apart(config: &Config, found: &mut Vec<Mistake>) {
             };
             if taken.iter().any(clashes) {
                 let address = url.bind_address().map_or(url.host.clone(), |a| a.to_string());
-                found.push(Mistake::new(setting, format!("{address} is listened on twice")));
+                found.push(Mistake::new(setting, format!("{address} is used by two listeners")));
             }
             taken.push((setting, url));
         }

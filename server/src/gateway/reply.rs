@@ -66,7 +66,7 @@ impl Reply {
         let Some(mut encoder) = self.encoder.take() else { return Ok(None) };
         let part = self.deadline.race(self.answers.part()).await??;
         let (fields, is_last) =
-            part.ok_or_else(|| Status::internal("the call ended without an answer"))?;
+            part.ok_or_else(|| Status::internal("the call ended without a response"))?;
         let len = fields.len();
         let write = move || {
             let mut text = Vec::with_capacity(2 * len);

@@ -73,7 +73,7 @@ impl Gateway {
         let (head, body) = request.into_parts();
         let path = head.uri.path();
         let gone = |error: hyper::Error| {
-            Status::cancelled(format!("the request's body broke off: {error}"))
+            Status::cancelled(format!("cannot read the request body: {error}"))
         };
         let body = Body::new(body.map_err(gone));
         let asked = Asked { method: &head.method, path, headers: &head.headers, body };

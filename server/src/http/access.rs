@@ -19,8 +19,8 @@ pub(super) fn refuse_host(hosts: &AllowList, request: &Request<'_>) -> Option<Re
         return None;
     }
     let reason = format!(
-        "The host {host:?} of this request is not on the list of known hosts.\n\
-         Start the server with that name in --host-whitelist, or ask by a name that is in it."
+        "The host {host:?} is not allowed.\nAdd it to the server's --host-whitelist, or use an \
+         allowed host name."
     );
     Some(error(StatusCode::MISDIRECTED_REQUEST, &reason))
 }

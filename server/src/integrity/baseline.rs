@@ -44,7 +44,7 @@ impl Baseline {
         let sums = match small_file::read(&*disk, &member.join(FILE)) {
             Ok(text) => text.and_then(|text| parse(&text, store)).unwrap_or_default(),
             Err(error) => {
-                tracing::warn!(%error, "the sums of the store's files are lost and made anew");
+                tracing::warn!(%error, "cannot read the saved SST file checksums: recomputing them");
                 BTreeMap::new()
             }
         };

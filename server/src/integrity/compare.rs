@@ -128,7 +128,7 @@ impl Comparer {
     pub(crate) async fn initial(&self) {
         let comparing = tokio::spawn(self.clone().compare_own());
         if tokio::time::timeout(self.options.initial_wait, comparing).await.is_err() {
-            tracing::info!("history is compared with other members while this one serves");
+            tracing::info!("the initial hash check continues in the background");
         }
     }
 
@@ -154,13 +154,17 @@ impl Comparer {
                     tracing::info!(
                         revision = own.revision.0,
                         members = said.len(),
-                        "history is that of other members"
+                        "hash check passed"
                     );
                 }
                 Verdict::OwnWrong => self.own_hash_is_wrong(own, &said),
                 // The leader looks after it.
                 verdict @ (Verdict::OthersWrong(_) | Verdict::Undecided) => {
-                    tracing::warn!(?verdict, ?said, "members hold different history");
+                    tracing::warn!(
+                        ?verdict,
+                        ?said,
+                        "hash check failed: members have different data"
+                    );
                 }
             }
             return;
@@ -171,7 +175,7 @@ impl Comparer {
         self.integrity.quarantine(Finding {
             kind: Kind::Hash,
             what: format!(
-                "history up to revision {} from {} is not that of most members: {}",
+                "the hash up to revision {} (compacted at {}) differs from the majority's: {}",
                 own.revision.0,
                 own.compacted.0,
                 shown(said, |hash| format!("{hash:08x}"))
@@ -191,8 +195,8 @@ impl Comparer {
             tokio::task::spawn_blocking(move || note_members(&*disk, stores.member_dir(), &noting));
         match noted.await {
             Ok(Ok(())) => memory.noted = rows,
-            Ok(Err(error)) => tracing::warn!(%error, "the members could not be noted"),
-            Err(error) => tracing::warn!(%error, "the members could not be noted"),
+            Ok(Err(error)) => tracing::warn!(%error, "cannot save the peer list used for repair"),
+            Err(error) => tracing::warn!(%error, "cannot save the peer list used for repair"),
         }
     }
 
@@ -238,7 +242,7 @@ impl Comparer {
             Verdict::OwnWrong => self.integrity.quarantine(Finding {
                 kind: Kind::Digest,
                 what: format!(
-                    "this member has applied something else than most up to entry {}: {}",
+                    "this member's digest at entry {} differs from the majority's: {}",
                     index.0,
                     shown()
                 ),
@@ -248,7 +252,7 @@ impl Comparer {
                 tracing::warn!(
                     ?wrong,
                     index = index.0,
-                    "another member has applied something else"
+                    "a peer's digest differs from this member's"
                 );
             }
             Verdict::Undecided => self.undecided(memory, &shown()).await,
@@ -274,7 +278,11 @@ impl Comparer {
     /// Nobody can say who is right: as with etcd, nothing more is written.
     async fn undecided(&self, memory: &mut Memory, said: &str) {
         memory.undecided += 1;
-        tracing::error!(said, rounds = memory.undecided, "members differ, and no majority agrees");
+        tracing::error!(
+            said,
+            rounds = memory.undecided,
+            "members have different data, and no majority agrees"
+        );
         if memory.undecided >= UNDECIDED_ROUNDS {
             let alarm = Alarm { member: 0, kind: AlarmKind::Corrupt };
             raise_corrupt(&self.store, &self.proposer, alarm).await;
@@ -323,7 +331,7 @@ impl Comparer {
                 tracing::warn!(
                     ?wrong,
                     revision = own.revision.0,
-                    "other members hold another history"
+                    "peers have a different hash than this member"
                 );
                 let transport = self.raft.transport();
                 for id in wrong {
@@ -333,7 +341,7 @@ impl Comparer {
             }
             Verdict::Undecided => {
                 let text = shown(&said, |hash| format!("{hash:08x}"));
-                tracing::error!(said = text, "members differ, and no majority agrees");
+                tracing::error!(said = text, "members have different data, and no majority agrees");
                 if voters.iter().all(|id| said.contains_key(id)) {
                     let alarm = Alarm { member: 0, kind: AlarmKind::Corrupt };
                     raise_corrupt(&self.store, &self.proposer, alarm).await;
@@ -402,7 +410,7 @@ pub(super) async fn raise_corrupt(store: &Store, proposer: &Proposer, alarm: Ala
     let command = Command::Alarm(AlarmCommand { raise: true, alarm });
     match proposer.propose(command.on_behalf_of(Caller::Node), ALARM_BYTES).await {
         Ok(_) => tracing::error!(member = alarm.member, "alarm CORRUPT raised"),
-        Err(error) => tracing::warn!(%error, "alarm CORRUPT could not be raised yet"),
+        Err(error) => tracing::warn!(%error, "cannot raise the CORRUPT alarm: retrying"),
     }
 }
 

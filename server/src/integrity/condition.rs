@@ -165,10 +165,7 @@ impl Integrity {
             return None;
         }
         let what = self.finding().map_or_else(String::new, |finding| finding.what.clone());
-        Some(format!(
-            "keelson: this member is quarantined and heals from the others, ask another member: \
-             {what}"
-        ))
+        Some(format!("keelson: this member is quarantined for repair, use another member: {what}"))
     }
 
     /// Follows the finding.
@@ -207,11 +204,11 @@ impl Integrity {
         tracing::error!(
             kind = kind.word(),
             what,
-            "this member's data cannot be relied on: it is quarantined until it has healed"
+            "data corruption detected: this member is quarantined until it is repaired"
         );
         let text = format!("{FORMAT}\n{} {}\n", kind.word(), what.replace('\n', " "));
         if let Err(error) = small_file::write(&*self.disk, &self.member, MARKER, &text) {
-            tracing::error!(%error, "the quarantine may not outlive this process");
+            tracing::error!(%error, "cannot write the quarantine marker: a restart may lift the quarantine");
         }
     }
 
@@ -227,7 +224,7 @@ impl Integrity {
         tracing::error!(
             what,
             segment = segment.0,
-            "a segment of the log is damaged: it is purged once applied"
+            "a WAL segment is corrupt: it will be purged once its entries are applied"
         );
         *known = Some(damage);
     }
@@ -240,7 +237,7 @@ impl Integrity {
     pub(crate) fn log_mended(&self) {
         if let Some(LogDamage { segment, what }) = self.log_damage.lock().take() {
             self.counts.heals.fetch_add(1, Ordering::Relaxed);
-            tracing::warn!(what, segment = segment.0, "the damaged segment of the log is gone");
+            tracing::warn!(what, segment = segment.0, "purged the corrupt WAL segment");
         }
     }
 
@@ -250,13 +247,13 @@ impl Integrity {
             return;
         }
         if let Err(error) = small_file::remove(&*self.disk, &self.marker()) {
-            tracing::error!(%error, "the marker of the quarantine could not be removed");
+            tracing::error!(%error, "cannot remove the quarantine marker");
         }
         self.counts.heals.fetch_add(1, Ordering::Relaxed);
         self.quarantined.store(false, Ordering::Release);
         let finding = self.finding.send_replace(None);
         let what = finding.as_deref().map(|finding| finding.what.as_str());
-        tracing::warn!(what, "this member has healed and serves again");
+        tracing::warn!(what, "repair complete: this member is serving again");
     }
 }
 
@@ -270,7 +267,10 @@ fn parse(text: &str) -> Finding {
 
 /// That there is a marker is what counts.
 fn unreadable(error: &io::Error) -> Finding {
-    Finding { kind: Kind::Store, what: format!("quarantined before, for a lost reason: {error}") }
+    Finding {
+        kind: Kind::Store,
+        what: format!("quarantined before the restart; cannot read the reason: {error}"),
+    }
 }
 
 #[cfg(test)]

@@ -119,7 +119,7 @@ impl Desk {
             if let ReadError::Store(error) = error
                 && error.is_damage()
             {
-                let what = format!("hashing all data met damage: {error}");
+                let what = format!("corruption found while hashing the store: {error}");
                 self.integrity.quarantine(Finding { kind: Kind::Store, what });
             }
         });
@@ -136,8 +136,8 @@ impl Desk {
             self.integrity.quarantine(Finding {
                 kind: Kind::Hash,
                 what: format!(
-                    "history up to revision {} from {} has hash {:08x} here, {:08x} at most \
-                     members, as member {from} found",
+                    "the hash up to revision {} (compacted at {}) is {:08x} here and {:08x} on \
+                     the majority, reported by member {from}",
                     own.revision.0, own.compacted.0, own.hash, right.hash
                 ),
             });
@@ -155,7 +155,7 @@ impl Desk {
         });
         let (dir, files) = made.await.map_err(io::Error::other)??;
         let number = self.next.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
-        tracing::info!(to = %from, files = files.len(), "another member heals from this one's store");
+        tracing::info!(to = %from, files = files.len(), "sending a copy of the store to repair a peer");
         let copy = Copy { number, dir, files: files.clone(), used: Instant::now() };
         self.copies.lock().insert(from, copy);
         Ok(Answer::Offer { number, files })
@@ -167,7 +167,7 @@ impl Desk {
         number: u64,
         (file, offset, len): (u32, u64, u32),
     ) -> io::Result<Answer> {
-        let gone = || io::Error::other("that copy is gone");
+        let gone = || io::Error::other("the requested store copy no longer exists");
         let (path, size) = {
             let mut copies = self.copies.lock();
             let copy = copies.get_mut(&from).filter(|copy| copy.number == number);

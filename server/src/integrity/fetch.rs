@@ -39,7 +39,7 @@ pub(super) async fn ask(
     let body = transport.call(to, Call::Integrity, question.encode(), timeout).await;
     let answer = Answer::decode(body.map_err(io::Error::other)?).map_err(io::Error::other)?;
     if let Answer::Cannot(why) = &answer {
-        return Err(io::Error::other(format!("member {to} cannot: {why}")));
+        return Err(io::Error::other(format!("member {to} cannot provide its store: {why}")));
     }
     Ok(answer)
 }
@@ -54,7 +54,7 @@ pub(crate) async fn is_sound(
 }
 
 fn odd(answer: &Answer) -> io::Error {
-    io::Error::other(format!("an answer out of place: {answer:?}"))
+    io::Error::other(format!("unexpected response: {answer:?}"))
 }
 
 /// Puts a copy of the other member's store into `dir`, durably, in the place of whatever is there.
@@ -67,7 +67,7 @@ pub(crate) async fn fetch(fetch: Fetch<'_>, dir: &Path) -> io::Result<()> {
     if fetched.is_err() {
         let dir = dir.to_owned();
         if let Err(error) = blocking(move || clear(&dir)).await {
-            tracing::warn!(%error, "what was fetched of a copy could not be removed");
+            tracing::warn!(%error, "cannot remove a partial store copy");
         }
     }
     fetched
@@ -127,8 +127,8 @@ impl Fetch<'_> {
         }
         let missing = bytes - to_spare;
         let text = format!(
-            "a copy takes {bytes} bytes more on this member's disk, and {to_spare} can be spared: make \
-             room for {missing}"
+            "the store copy needs {bytes} more bytes of disk space, but {to_spare} are available: \
+             free {missing} bytes"
         );
         Err(io::Error::new(io::ErrorKind::StorageFull, text))
     }

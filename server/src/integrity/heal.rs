@@ -65,7 +65,7 @@ impl Healer {
                 match Box::pin(healed).await {
                     Ok(()) => return,
                     Err(error) => {
-                        tracing::warn!(%error, from = from_text, "healing did not succeed yet");
+                        tracing::warn!(%error, from = from_text, "repair failed: retrying");
                         if error.kind() == io::ErrorKind::StorageFull {
                             let stores = Arc::clone(&self.stores);
                             drop(tokio::task::spawn_blocking(move || stores.expire_replaced(true)));
@@ -76,7 +76,7 @@ impl Healer {
                 told_alone = true;
                 tracing::error!(
                     marker = %self.integrity.marker().display(),
-                    "this member is the only one, so nothing can heal it: restore it from a backup \
+                    "a single-node cluster has no peer to repair from: restore it from a backup \
                      (keelson utl snapshot restore)"
                 );
                 let member = self.raft.member_id().0;

@@ -49,14 +49,15 @@ impl Manifest {
     pub(super) fn check(&mut self, reader: &mut Reader, dir: &Path) -> io::Result<u64> {
         let mut current = Vec::new();
         read(reader, dir, CURRENT, &mut |piece| current.extend_from_slice(piece))?;
-        let name = list_named(&current).ok_or_else(|| damaged(CURRENT, "names no list"))?;
+        let name =
+            list_named(&current).ok_or_else(|| damaged(CURRENT, "does not name a MANIFEST"))?;
         let mut list = List::default();
         read(reader, dir, &name, &mut |piece| list.take(piece))?;
         let size = list.size;
-        let whole = list.end().map_err(|at| damaged(&name, &format!("wrong at offset {at}")))?;
+        let whole = list.end().map_err(|at| damaged(&name, &format!("corrupt at offset {at}")))?;
         let before = self.seen.as_ref().filter(|seen| seen.name == name);
         if before.is_some_and(|seen| seen.whole > whole) {
-            return Err(damaged(&name, &format!("no whole record at offset {whole} any more")));
+            return Err(damaged(&name, &format!("truncated record at offset {whole}")));
         }
         self.seen = Some(Seen { name, whole });
         Ok(size)

@@ -90,7 +90,7 @@ impl Scrubber {
         self.stop.store(true, Ordering::Release);
         self.thread.thread().unpark();
         if self.thread.join().is_err() {
-            tracing::error!("the scrubber ended in a panic");
+            tracing::error!("the scrubber panicked");
         }
     }
 }
@@ -211,7 +211,7 @@ impl Scrub {
             return None;
         }
         let files = listed.inspect_err(|error| {
-            tracing::warn!(%error, "the store's files could not be listed");
+            tracing::warn!(%error, "cannot list the store's files");
         });
         let look = Look { store, dir: self.stores.dir(store), files: files.ok()? };
         if self.baseline.store() != store {
@@ -234,7 +234,7 @@ impl Scrub {
                     self.integrity.log_damaged(LogDamage { segment, what: error.to_string() });
                 }
             }
-            Err(error) => tracing::warn!(%error, "the log's segments could not be read"),
+            Err(error) => tracing::warn!(%error, "cannot read the WAL segments"),
         }
     }
 
@@ -244,13 +244,13 @@ impl Scrub {
         match is_there(&*self.disk, &self.log_dir, damage.segment) {
             Ok(true) => {}
             Ok(false) => self.integrity.log_mended(),
-            Err(error) => tracing::warn!(%error, "the log's segments could not be listed"),
+            Err(error) => tracing::warn!(%error, "cannot list the WAL segments"),
         }
     }
 
     fn save(&mut self) {
         if let Err(error) = self.baseline.save() {
-            tracing::warn!(%error, "the sums of the store's files could not be written");
+            tracing::warn!(%error, "cannot save the SST file checksums");
         }
     }
 
@@ -343,7 +343,10 @@ impl Scrub {
     fn check_again(&mut self, look: &Look, name: &str, known: Sum) -> bool {
         let again = self.sum(look, name, Way::Direct);
         let Some(what) = is_other(&again, known) else {
-            tracing::warn!(file = name, "a file was read wrongly once, and rightly after that");
+            tracing::warn!(
+                file = name,
+                "transient read error: the file was intact on a second read; check the disk"
+            );
             return true;
         };
         let now = self.stores.opened().and_then(|(_, engine)| engine.table_files().ok());
@@ -374,7 +377,7 @@ impl Scrub {
 /// That a compaction has removed a file is as it should be, and so is that the scrubber is to stop.
 fn tell_unread(error: &io::Error, file: &str) {
     if !matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::Interrupted) {
-        tracing::warn!(%error, file, "a file could not be read again");
+        tracing::warn!(%error, file, "cannot scrub a file");
     }
 }
 
@@ -388,7 +391,7 @@ fn is_other(read: &Read, known: Sum) -> Option<String> {
     match read {
         Read::Sum(sum) if *sum == known => None,
         Read::Sum(sum) => Some(format!(
-            "not what was written: {} bytes with crc {:08x}, once {} with {:08x}",
+            "checksum mismatch: {} bytes with CRC {:08x}, expected {} bytes with CRC {:08x}",
             sum.size, sum.crc, known.size, known.crc
         )),
         Read::Unread => None,

@@ -121,7 +121,7 @@ fn what_changes_while_the_process_is_away_is_found() {
     let mut bytes = fs::read(&table).unwrap();
     bytes.truncate(bytes.len() - 1);
     fs::write(&table, bytes).unwrap();
-    assert!(pass(&mut ground.scrub()).is_some_and(|what| what.contains("not what was written")));
+    assert!(pass(&mut ground.scrub()).is_some_and(|what| what.contains("checksum mismatch")));
     assert!(ground.integrity.finding().is_none(), "another process's");
 }
 

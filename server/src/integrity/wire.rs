@@ -144,7 +144,7 @@ impl Question {
     }
 
     pub(super) fn decode(mut bytes: Bytes) -> Decoded<Self> {
-        let what = "question about data";
+        let what = "integrity request";
         let bytes = &mut bytes;
         if u8(bytes, what)? != VERSION {
             return Err(Malformed(what));
@@ -217,7 +217,7 @@ impl Answer {
     }
 
     pub(super) fn decode(mut bytes: Bytes) -> Decoded<Self> {
-        let what = "answer about data";
+        let what = "integrity response";
         let bytes = &mut bytes;
         let answer = match u8(bytes, what)? {
             0 => Self::Cannot(String::from_utf8_lossy(&std::mem::take(bytes)).into_owned()),
@@ -245,7 +245,7 @@ impl Answer {
                 let crc = u32(bytes, what)?;
                 let piece = std::mem::take(bytes);
                 if crc32fast::hash(&piece) != crc {
-                    return Err(Malformed("piece of a store"));
+                    return Err(Malformed("store chunk"));
                 }
                 Self::Piece(piece)
             }

@@ -164,12 +164,12 @@ impl Lessor {
                 match read.await {
                     Ok(Ok((count, deadlines))) => {
                         if self.table.lock().lead(deadlines, self.now()) {
-                            tracing::info!(term, leases = count, "keeps the time of leases");
+                            tracing::info!(term, leases = count, "started the lease expiry timers");
                             return;
                         }
                     }
-                    Ok(Err(error)) => tracing::error!(%error, "leases cannot be read"),
-                    Err(error) => tracing::error!(%error, "leases were not read"),
+                    Ok(Err(error)) => tracing::error!(%error, "cannot load leases from the store"),
+                    Err(error) => tracing::error!(%error, "the task that loads leases failed"),
                 }
             }
             tokio::time::sleep(READ_AGAIN_PAUSE).await;
@@ -210,7 +210,7 @@ impl Lessor {
         let bytes = leases.len() * CHECKPOINT_BYTES;
         let proposed = proposer.propose(Command::LeaseCheckpoint(checkpoint), bytes).await;
         if let Err(error) = proposed {
-            tracing::warn!(%error, leases = leases.len(), "a checkpoint of leases has no answer");
+            tracing::warn!(%error, leases = leases.len(), "lease checkpoint failed");
         }
         if let Some(deadlines) = self.table.lock().leading(term) {
             for Remaining { id, granted, .. } in leases {

@@ -28,15 +28,15 @@ use crate::verify;
 pub enum BootError {
     /// The directory is etcd's own.
     #[error(
-        "{0} holds etcd's own data, which keelson does not start from; take a snapshot of it, or \
-         its member/snap/db, and restore that into another --data-dir: keelson utl snapshot restore"
+        "{0} is an etcd data directory, which Keelson cannot open: restore a snapshot of it, or \
+         its member/snap/db, into another --data-dir with keelson utl snapshot restore"
     )]
     EtcdData(PathBuf),
     /// A restore into the directory was interrupted.
-    #[error("{0} holds what an interrupted restore has left: remove it, and restore once more")]
+    #[error("{0} contains an interrupted restore: remove it and restore again")]
     HalfRestored(PathBuf),
     /// The directory cannot be made or used.
-    #[error("data directory {path}")]
+    #[error("cannot use {path} (check --data-dir and its owner)")]
     DataDir {
         /// The directory.
         path: PathBuf,
@@ -84,8 +84,8 @@ pub enum BootError {
     KnownAlready(MemberId),
     /// The directory was made with other flags and never got further.
     #[error(
-        "{path} was made for member {kept}, but --initial-cluster and --initial-cluster-token \
-         give member {given}, and there is no data yet: start with the same flags, or with an \
+        "{path} was created for member {kept} and has no data yet, but --initial-cluster and \
+         --initial-cluster-token give member {given}: start with the original flags, or with an \
          empty directory"
     )]
     OtherFlags {
@@ -111,14 +111,14 @@ pub enum BootError {
     },
     /// Told to go on alone, with nothing to go on with.
     #[error(
-        "--force-new-cluster makes a cluster of a member's data, but {0} holds none: name the data \
-         directory of the member that is left, or start without the flag"
+        "--force-new-cluster needs existing data, but {0} has none: use the surviving member's \
+         data directory, or remove the flag"
     )]
     NothingToForce(PathBuf),
     /// Told to join a cluster of another version.
     #[error(
-        "this server stands for version {own} and cannot join a cluster that has agreed on \
-         {cluster}: start a server that is not older than the cluster"
+        "server version {own} is older than cluster version {cluster}: upgrade this server before \
+         it joins"
     )]
     OtherVersion {
         /// This server's.
@@ -128,9 +128,9 @@ pub enum BootError {
     },
     /// The store cannot be relied on, and there is nobody to heal from.
     #[error(
-        "the data of this member, the only one of its cluster, is damaged: {what}; restore it from a \
-         backup into another --data-dir (keelson utl snapshot restore). {marker}, if it is there, \
-         keeps the member from starting: remove it only once the data is known to be sound"
+        "the data of this single-node cluster is corrupt: {what}; restore it from a backup into \
+         another --data-dir (keelson utl snapshot restore). If {marker} exists, it blocks \
+         startup: remove it only after verifying the data"
     )]
     Damaged {
         /// What is wrong.
@@ -203,7 +203,7 @@ pub(super) fn boot(
     let (wal, recovery) = open_wal(config, wal_disk, &member, options)?;
     tracing::info!(?recovery, dir = %wal_dir.display(), "opened the write-ahead log");
     if let Err(error) = verify::remove_left(&config.member.data_dir) {
-        tracing::warn!(%error, "what a verification has left could not be removed");
+        tracing::warn!(%error, "cannot remove temporary files of keelson utl verify");
     }
     let identity = identity(new, &*disk, &member, &wal)?;
     let stamp = stamp.unwrap_or_else(|| Stamp::new(identity));
@@ -289,7 +289,7 @@ fn gap(store: &Store, wal: &Wal, dir: &Path) -> Option<String> {
     let dropped = wal.state().purged.map(|at| at.index.0).filter(|at| Some(*at) > applied)?;
     let holds = applied.map_or_else(|| "is empty".to_owned(), |at| format!("ends at entry {at}"));
     Some(format!(
-        "the store in {} {holds}, and the log begins behind entry {dropped}",
+        "the store in {} {holds}, but the WAL is purged up to entry {dropped}",
         dir.display()
     ))
 }
@@ -360,12 +360,12 @@ fn open_store(config: &Config, stores: &Stores) -> Result<(Store, Applier), Boot
     let engine = stores.open_current().map_err(store::Error::from)?;
     let disk: Arc<dyn Disk> = Arc::new(RealDisk);
     if let Err(error) = forget_lost_tables(&disk, stores, &*engine) {
-        tracing::warn!(%error, "the sums of tables that are gone could not be removed");
+        tracing::warn!(%error, "cannot remove the checksums of deleted SST files");
     }
     let member = config.member.data_dir.join("member");
     let recount = after_panic::is_left(&member);
     if recount {
-        tracing::warn!("the last process ended in a panic: all keys are counted anew");
+        tracing::warn!("the previous process panicked: recounting all keys");
     }
     after_panic::leave_word(&member);
     let (_, options) = budget(config);
@@ -374,7 +374,7 @@ fn open_store(config: &Config, stores: &Stores) -> Result<(Store, Applier), Boot
         // Whoever is killed before what is new is on the disk comes back to what is not to be relied on.
         let flushed = opened.0.flush().map_err(io::Error::other);
         if let Err(error) = flushed.and_then(|()| after_panic::take_away(&member)) {
-            tracing::warn!(%error, "the next start will count all keys, too");
+            tracing::warn!(%error, "cannot remove the panic marker: the next start will recount all keys");
         }
     }
     Ok(opened)

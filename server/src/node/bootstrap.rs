@@ -149,7 +149,7 @@ async fn ask_others(config: &Config, dialer: &Dialer) -> Option<RemoteCluster> {
     for url in others.flat_map(|member| &member.peer_urls) {
         match ask_members(dialer, &url.to_string(), ASK_TIMEOUT).await {
             Ok(cluster) => return Some(cluster),
-            Err(error) => tracing::debug!(%error, "asking for the members of the cluster"),
+            Err(error) => tracing::debug!(%error, "fetching the member list from peers"),
         }
     }
     None

@@ -85,7 +85,7 @@ impl Serving {
         });
         match joined.await {
             Ok(0) if !here => {}
-            Ok(threads) => tracing::error!(here, threads, "client runtimes ended in a panic"),
+            Ok(threads) => tracing::error!(here, threads, "a client thread panicked"),
             Err(error) => tracing::error!(%error, "client threads could not be joined"),
         }
     }

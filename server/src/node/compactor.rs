@@ -97,7 +97,7 @@ impl Compactor {
                         if progress.done < progress.wanted { STEP_PAUSE } else { IDLE_PAUSE }
                     }
                     Err(error) => {
-                        tracing::error!(%error, "old revisions could not be removed");
+                        tracing::error!(%error, "cannot remove compacted revisions");
                         FAILED_PAUSE
                     }
                 };
@@ -110,7 +110,7 @@ impl Compactor {
     pub(super) fn stop(self) {
         drop(self.stop);
         if self.thread.join().is_err() {
-            tracing::error!("the compactor ended in a panic");
+            tracing::error!("the compactor panicked");
         }
     }
 }

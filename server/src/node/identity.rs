@@ -54,7 +54,8 @@ pub enum IdentityError {
     },
     /// The file is not one of ours, or damaged.
     #[error(
-        "member identity {path} is damaged: {what}; restore the file from a backup of this data directory"
+        "member identity {path} is corrupt: {what}; restore the file from a backup of this data \
+         directory"
     )]
     Damaged {
         /// The file.
@@ -163,7 +164,7 @@ fn parse(bytes: &[u8], path: &str) -> Result<Identity, IdentityError> {
     let mut lines = text.lines();
     let mut value = |word: &str| {
         let line = lines.next().and_then(|line| line.strip_prefix(word));
-        line.map(str::trim).ok_or_else(|| damaged(&format!("there is no {word:?} in its place")))
+        line.map(str::trim).ok_or_else(|| damaged(&format!("expected {word:?}")))
     };
     // The version comes before the checksum: a later version may sum differently.
     let version = value(FORMAT)?;

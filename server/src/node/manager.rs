@@ -71,7 +71,7 @@ async fn attend(is_ready: watch::Receiver<bool>) {
             tell(&[
                 NotifyState::Watchdog,
                 NotifyState::ExtendTimeoutUsec(START_EXTENSION_USEC),
-                NotifyState::Status("waiting for the cluster, or replaying the log"),
+                NotifyState::Status("waiting for the cluster, or replaying the WAL"),
             ])
             .await;
         }
@@ -82,7 +82,7 @@ async fn attend(is_ready: watch::Receiver<bool>) {
 async fn tell(states: &'static [NotifyState<'static>]) {
     match tokio::task::spawn_blocking(move || sd_notify::notify(states)).await {
         Ok(Ok(())) => {}
-        Ok(Err(error)) => tracing::warn!(%error, "the service manager cannot be told"),
-        Err(error) => tracing::error!(%error, "telling the service manager ended in a panic"),
+        Ok(Err(error)) => tracing::warn!(%error, "cannot notify systemd"),
+        Err(error) => tracing::error!(%error, "the systemd notification task panicked"),
     }
 }

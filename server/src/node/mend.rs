@@ -61,10 +61,7 @@ impl Mend<'_> {
             let marker = self.integrity.marker();
             return Err(BootError::Damaged { what, marker });
         }
-        tracing::error!(
-            what,
-            "the store cannot be relied on: this member starts with another member's"
-        );
+        tracing::error!(what, "the store is unusable: copying a peer's store before startup");
         if !self.integrity.is_quarantined() {
             // Whatever ends this process, the next one goes on with it.
             self.integrity.quarantine(Finding { kind: Kind::Store, what });
@@ -96,12 +93,12 @@ impl Mend<'_> {
                             %error,
                             %from,
                             damaged = %damaged.display(),
-                            "there is no room to heal in: if none can be made, and the other members \
-                             are well, remove the damaged store"
+                            "not enough disk space for the repair: free some or, if the other \
+                             members are healthy, remove the corrupt store"
                         );
                     }
                     Err(error) => {
-                        tracing::warn!(%error, %from, "healing did not succeed yet");
+                        tracing::warn!(%error, %from, "repair failed: retrying");
                     }
                 }
             }
@@ -114,7 +111,7 @@ impl Mend<'_> {
         let member = self.config.member.data_dir.join("member");
         let own = self.identity.member_id;
         let known = known_members(&RealDisk, &member).unwrap_or_else(|error| {
-            tracing::warn!(%error, "what was noted of other members cannot be read");
+            tracing::warn!(%error, "cannot read the peer list used for repair");
             None
         });
         if let Some(known) = known {
@@ -137,8 +134,10 @@ impl Mend<'_> {
                         .map(|row| (row.id, row.peer_urls))
                         .collect();
                 }
-                Ok(cluster) => tracing::warn!(url, cluster = %cluster.id, "another cluster"),
-                Err(error) => tracing::debug!(%error, "asking for the members of the cluster"),
+                Ok(cluster) => {
+                    tracing::warn!(url, cluster = %cluster.id, "the peer belongs to another cluster")
+                }
+                Err(error) => tracing::debug!(%error, "fetching the member list from peers"),
             }
         }
         BTreeMap::new()
@@ -173,11 +172,13 @@ impl Mend<'_> {
     /// The log must go on where the copy ends, and say the same up to there: what it holds besides
     /// at that place was never committed, and goes, as it would if the leader had said so.
     async fn make_room_for(&self, held: &Held) -> io::Result<()> {
-        let Some(applied) = held.applied else { return Err(io::Error::other("an empty store")) };
+        let Some(applied) = held.applied else {
+            return Err(io::Error::other("the peer's store is empty"));
+        };
         let index = applied.index.0;
         let state = self.wal.state();
         if state.purged.is_some_and(|purged| purged.index.0 > index) {
-            return Err(io::Error::other("the copy is older than what the log has dropped"));
+            return Err(io::Error::other("the copy is older than the first WAL entry"));
         }
         let there = self.wal.entry_id(wal::LogIndex(index)).map_err(io::Error::other)?;
         let Some(there) = there.filter(|there| there.term.0 != applied.term.0) else {
@@ -189,7 +190,7 @@ impl Mend<'_> {
             }
             None => None,
         };
-        tracing::warn!(%there, "the end of the log was never committed and is dropped");
+        tracing::warn!(%there, "discarding uncommitted entries at the end of the WAL");
         let (done, truncated) = oneshot::channel();
         let done = Box::new(move |result| drop(done.send(result)));
         self.wal.truncate_after(last_kept, done).map_err(io::Error::other)?;

@@ -25,9 +25,21 @@ impl Room {
         let limit = raise();
         let room = Self::of(limit);
         if limit < 2 * OWN_FILES {
-            tracing::warn!(limit, ?room, "few files may be open: raise ulimit -n, or LimitNOFILE");
+            tracing::warn!(
+                limit,
+                max_client_connections = room.clients,
+                max_peer_connections = room.members,
+                max_metrics_connections = room.metrics,
+                "the file descriptor limit is low: raise ulimit -n, or LimitNOFILE"
+            );
         } else {
-            tracing::info!(limit, ?room, "files that may be open, and connections");
+            tracing::info!(
+                limit,
+                max_client_connections = room.clients,
+                max_peer_connections = room.members,
+                max_metrics_connections = room.metrics,
+                "file descriptor and connection limits"
+            );
         }
         room
     }
@@ -50,7 +62,7 @@ fn raise() -> u64 {
         let highest = Rlimit { current: limit.maximum, ..limit };
         match setrlimit(Resource::Nofile, highest) {
             Ok(()) => limit = highest,
-            Err(error) => tracing::warn!(%error, "the limit of open files cannot be raised"),
+            Err(error) => tracing::warn!(%error, "cannot raise the file descriptor limit"),
         }
     }
     limit.current.unwrap_or(u64::MAX)

@@ -141,7 +141,7 @@ impl PeerListener {
             traffic,
         };
         let keepalive = config.raft.election_timeout;
-        tracing::info!(addresses = ?acceptor.addresses(), "listening for other members");
+        tracing::info!(addresses = ?acceptor.addresses(), "listening for peers");
         let serving = peer::serve_with_origin(
             handler,
             Arc::new(http),
@@ -159,7 +159,7 @@ impl PeerListener {
         self.stop.send_replace(true);
         for task in self.tasks {
             if let Err(error) = task.await {
-                tracing::error!(%error, "the peer listener ended in a panic");
+                tracing::error!(%error, "the peer listener panicked");
             }
         }
     }

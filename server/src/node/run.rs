@@ -64,10 +64,10 @@ pub enum NodeError {
     #[error(transparent)]
     Start(#[from] StartError),
     /// An address cannot be listened on.
-    #[error("listening for clients")]
+    #[error("cannot listen for clients (see --listen-client-urls and --listen-metrics-urls)")]
     Listen(#[source] io::Error),
     /// The same for other members.
-    #[error("listening for other members")]
+    #[error("cannot listen for peers (see --listen-peer-urls)")]
     ListenPeers(#[source] io::Error),
     /// The log lines have nowhere to go.
     #[error("logging")]
@@ -76,7 +76,7 @@ pub enum NodeError {
     #[error("starting")]
     System(#[source] io::Error),
     /// The node can no longer keep its log or its store.
-    #[error("stopped, as going on would risk what was acknowledged: {0}")]
+    #[error("stopped to protect acknowledged writes: {0}")]
     Failed(String),
 }
 
@@ -90,7 +90,7 @@ pub fn run(config: &Config, notes: &[String]) -> Result<(), NodeError> {
     log.install()?;
     let ended = runtime("main")?.block_on(serve(config, notes, &log));
     if let Err(error) = &ended {
-        tracing::error!(error = error_chain(error), "the node ended");
+        tracing::error!(error = error_chain(error), "the member stopped with an error");
     }
     log.flush(LOG_FLUSH);
     ended
@@ -115,7 +115,7 @@ async fn serve(config: &Config, notes: &[String], log: &Log) -> Result<(), NodeE
         "starting"
     );
     for note in notes {
-        tracing::warn!(note, "about the settings");
+        tracing::warn!(note, "configuration warning");
     }
     let secured = Secured::load(config)?;
     let Listeners { clients, metrics, peers } = Listeners::bind(config, &secured, Room::make())?;

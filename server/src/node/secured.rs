@@ -40,11 +40,11 @@ fn load(
     advertised: &[Url],
 ) -> Result<Tls, TlsError> {
     if given.auto && given.cert_file.is_some() {
-        tracing::warn!(?side, "there is a certificate: no other is made, in spite of auto-tls");
+        tracing::warn!(?side, "auto-tls is ignored because a certificate is configured");
     }
     let secured = listened.iter().any(|url| url.scheme.is_secured());
     if given.cert_file.is_some() && !secured {
-        tracing::warn!(?side, "there is a certificate, but no https or unixs URL to listen on");
+        tracing::warn!(?side, "a certificate is configured, but no listen URL uses https or unixs");
     }
     let folder = match side {
         Side::Clients => "client",
@@ -113,6 +113,6 @@ fn listens(urls: &[Url], tls: &Tls) -> io::Result<Vec<Listen>> {
 fn address(url: &Url) -> io::Result<Address> {
     let file = url.socket_file().map(Address::Unix);
     file.or_else(|| url.bind_address().map(Address::Tcp)).ok_or_else(|| {
-        io::Error::new(io::ErrorKind::InvalidInput, format!("{url} names no address"))
+        io::Error::new(io::ErrorKind::InvalidInput, format!("{url} resolves to no address"))
     })
 }

@@ -118,7 +118,7 @@ impl Serving {
 
 async fn ended(task: JoinHandle<()>) {
     if let Err(error) = task.await {
-        tracing::error!(%error, "a listener ended in a panic");
+        tracing::error!(%error, "a listener panicked");
     }
 }
 

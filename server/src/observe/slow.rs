@@ -173,18 +173,18 @@ impl Took {
                 let WriteTook { queue, raft, fsync, apply, send } = *write;
                 let others = raft.saturating_sub(fsync);
                 largest(&[
-                    (queue, "waiting to be proposed: requests before it, or no leader"),
+                    (queue, "waiting to be proposed: queued behind other requests, or no leader"),
                     (fsync, "waiting for fsync"),
                     (others, "waiting for a quorum"),
                     (apply, "applying its batch"),
-                    (send, "waiting for the runtime to answer"),
+                    (send, "waiting to send the response"),
                 ])
             }
             Self { read: Some(read), .. } => largest(&[
                 (read.barrier, "waiting for the leader to be confirmed, or to catch up with it"),
                 (read.read, "reading"),
             ]),
-            Self { write: None, read: None, .. } => "no outcome in time, or refused",
+            Self { write: None, read: None, .. } => "timed out or rejected",
         }
     }
 

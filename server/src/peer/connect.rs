@@ -97,9 +97,7 @@ impl Dialer {
         speak: Speak,
     ) -> io::Result<TlsStream<Stream>> {
         let config = self.tls.client().ok_or_else(|| {
-            io::Error::other(
-                "--peer-trusted-ca-file is needed, to check other members' certificates against",
-            )
+            io::Error::other("--peer-trusted-ca-file is required to verify peer certificates")
         })?;
         let name = ServerName::try_from(host).map_err(io::Error::other)?;
         let connector = TlsConnector::from(config);
@@ -114,7 +112,7 @@ impl Dialer {
 
 fn complain(complaints: &Complaints, url: &str, why: &str) {
     if let Some(suppressed) = complaints.say(url, why) {
-        tracing::warn!(url, why, suppressed, "no secured connection to another member");
+        tracing::warn!(url, why, suppressed, "TLS connection to a peer failed");
     }
 }
 

@@ -121,7 +121,7 @@ pub enum PeerError {
         why: String,
     },
     /// The call was on its way when the connection broke or the time was up: nobody knows.
-    #[error("no answer from member {to}: {why}")]
+    #[error("no response from member {to}: {why}")]
     NoAnswer {
         /// Whom it was for.
         to: MemberId,
@@ -129,7 +129,7 @@ pub enum PeerError {
         why: String,
     },
     /// The other member said no, and did nothing.
-    #[error("member {to} refuses: {refused}")]
+    #[error("member {to} rejected the request: {refused}")]
     Refused {
         /// Who said it.
         to: MemberId,

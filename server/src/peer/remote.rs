@@ -40,7 +40,7 @@ pub struct RemoteMember {
 #[derive(Debug, thiserror::Error)]
 pub enum RemoteError {
     /// The other side cannot be reached.
-    #[error("{url} does not answer")]
+    #[error("no response from {url}")]
     Io {
         /// Whom was asked.
         url: String,
@@ -49,7 +49,7 @@ pub enum RemoteError {
         source: io::Error,
     },
     /// It answers something else.
-    #[error("{url} does not answer with a list of members: {what}")]
+    #[error("{url} returned an invalid member list: {what}")]
     Answer {
         /// Whom was asked.
         url: String,

@@ -30,7 +30,10 @@ pub(super) struct PeerService {
 impl PeerService {
     fn admit(&self, headers: &MetadataMap) -> Result<From, Status> {
         let envelope = envelope(headers).ok_or_else(|| {
-            refused(&Refused::new(Refusal::Malformed, "the call does not say who sends it to whom"))
+            refused(&Refused::new(
+                Refusal::Malformed,
+                "the peer request lacks a sender or recipient id",
+            ))
         })?;
         self.handler.admit(&envelope).map_err(|why| refused(&why))?;
         if let (Some(own), Some(other)) = (self.origin.get(), hex_header(headers, ORIGIN_HEADER))

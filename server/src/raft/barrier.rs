@@ -38,10 +38,10 @@ pub enum BarrierError {
     #[error("server stopped")]
     Stopped,
     /// This member's data cannot be relied on.
-    #[error("this member is quarantined and heals from the others, ask another member")]
+    #[error("this member is quarantined for repair, use another member")]
     Quarantined,
     /// The answer would come too late.
-    #[error("this member is far behind the others and would answer too late, ask another member")]
+    #[error("this member is far behind the leader, use another member")]
     FarBehind,
 }
 

@@ -122,7 +122,7 @@ pub(super) fn encode_answer(answer: &Answer) -> Bytes {
 }
 
 pub(super) fn decode_answer(mut bytes: Bytes) -> Result<Answer, CodecError> {
-    let what = "answer to a membership change";
+    let what = "membership change response";
     let bytes = &mut bytes;
     let answer = match u8(bytes, what)? {
         0 => {

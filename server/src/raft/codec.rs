@@ -55,7 +55,7 @@ pub(crate) const PROPOSAL_HEADER_BYTES: usize = 26;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CodecError {
     /// Fewer bytes than the form needs.
-    #[error("{what} ends early")]
+    #[error("{what} is truncated")]
     Short {
         /// What was being read.
         what: &'static str,

@@ -43,7 +43,7 @@ static PLANTED: LazyLock<Option<Defect>> = LazyLock::new(|| {
         "forgotten-vote" => Defect::ForgottenVote,
         _ => panic!("{VARIABLE}={name}: there is no such defect"),
     };
-    tracing::error!(?defect, "this member is broken on purpose");
+    tracing::error!(?defect, "a planted defect is enabled: use this member only for testing");
     Some(defect)
 });
 

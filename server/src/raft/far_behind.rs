@@ -58,7 +58,7 @@ impl FarBehind {
 
     fn end(&self) {
         if self.set(false) {
-            tracing::info!("this member has caught up: it refuses nobody any more");
+            tracing::info!("this member has caught up and accepts all requests again");
         }
     }
 

@@ -38,10 +38,7 @@ use super::version::Version;
 #[derive(Debug, thiserror::Error)]
 pub enum ForceError {
     /// It never belonged to a cluster.
-    #[error(
-        "--force-new-cluster makes a cluster of a member's data, but there is none here: start \
-         this member without it"
-    )]
+    #[error("--force-new-cluster needs existing data, but this member has none: remove the flag")]
     NoData,
     /// The cluster has removed it.
     #[error(
@@ -53,7 +50,7 @@ pub enum ForceError {
     #[error("--force-new-cluster: write-ahead log")]
     Wal(#[from] keelson_wal::Error),
     /// The log holds what cannot be read.
-    #[error("--force-new-cluster: an entry of the log")]
+    #[error("--force-new-cluster: WAL entry")]
     Entry(#[from] CodecError),
 }
 
@@ -74,7 +71,7 @@ pub(super) async fn force(
     let node = node.cloned().ok_or(ForceError::Removed(own))?;
     let alone = alone(own, node);
     if *last == alone {
-        tracing::warn!(member = %own, "--force-new-cluster: this member is alone already");
+        tracing::warn!(member = %own, "--force-new-cluster: this is already a single-node cluster");
     } else {
         tell_dropped(own, last);
     }
@@ -97,10 +94,10 @@ fn tell_dropped(own: MemberId, last: &Membership) {
             member = %id,
             name = member.name,
             peer_urls = ?member.peer_urls,
-            "--force-new-cluster: this member is dropped from the cluster for good"
+            "--force-new-cluster: permanently removing a member"
         );
     }
-    tracing::warn!(member = %own, "--force-new-cluster: going on as the only member");
+    tracing::warn!(member = %own, "--force-new-cluster: continuing as a single-node cluster");
 }
 
 /// Appends the entries to the log in a new term.

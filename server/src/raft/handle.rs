@@ -396,7 +396,7 @@ impl RaftHandle {
             let stuck = pending();
             let too_long = stuck > self.election_timeout;
             if too_long && !told {
-                tracing::warn!(pending = ?stuck, "the disk does not complete writes to the log");
+                tracing::warn!(pending = ?stuck, "WAL writes are stalled: check the disk");
             }
             told = too_long;
             let leads = || self.leadership.borrow().leader == Some(self.id);
@@ -482,7 +482,7 @@ impl RaftHandle {
             }
             tokio::select! {
                 changed = metrics.changed() => if changed.is_err() {
-                    return "raft is gone".to_owned();
+                    return "raft is not running".to_owned();
                 },
                 reason = self.roster.diverged() => return reason,
             }

@@ -154,7 +154,7 @@ impl Housekeeping {
             let (persisted, disks) = match self.look().await {
                 Ok(found) => found,
                 Err(error) => {
-                    tracing::error!(%error, "cannot read how far the store has flushed");
+                    tracing::error!(%error, "cannot read the store's flushed index");
                     continue;
                 }
             };
@@ -321,8 +321,8 @@ impl RaftHandle {
         let flushed = tokio::task::spawn_blocking(move || flush(&store)).await;
         match flushed {
             Ok(Ok(())) => {}
-            Ok(Err(error)) => tracing::error!(%error, "the store could not flush"),
-            Err(error) => tracing::error!(%error, "the flush did not end"),
+            Ok(Err(error)) => tracing::error!(%error, "store flush failed"),
+            Err(error) => tracing::error!(%error, "the store flush task failed"),
         }
     }
 }

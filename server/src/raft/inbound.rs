@@ -85,13 +85,13 @@ impl Inbound {
         }
         if to != self.own {
             let own = self.own;
-            let text = format!("member {from} looks for member {to} and has found member {own}");
+            let text = format!("member {from} addressed member {to}, but reached member {own}");
             return Err(Refused::new(Refusal::WrongTarget, text));
         }
         if self.is_alone() && !self.is_member(from) {
             // It has been alone by its log, if not yet by what it has applied: nobody can have
             // become a member, let alone the leader, without it.
-            let text = format!("member {from} is not a member of this cluster, which has only one");
+            let text = format!("member {from} is not a member of this single-node cluster");
             let why =
                 if self.roster.was_removed(from) { Refusal::Removed } else { Refusal::Unknown };
             return Err(Refused::new(why, text));
@@ -113,7 +113,7 @@ impl Inbound {
                 cluster = %envelope.cluster,
                 why = %refused.why,
                 text = refused.text,
-                "refusing messages of another member"
+                "rejecting messages from a peer"
             );
         }
     }
@@ -290,7 +290,7 @@ impl Inbound {
     async fn transfer(&self, body: Bytes) -> Result<Bytes, Refused> {
         let request = wire::decode_transfer(body).map_err(malformed)?;
         if self.integrity.is_quarantined() {
-            return Err(stopping(&"this member is quarantined and does not lead"));
+            return Err(stopping(&"this member is quarantined and cannot become leader"));
         }
         let answer = self.raft.handle_transfer_leader(request).await;
         Ok(wire::encode_transfer_answer(&answer.map_err(|error| stopping(&error))?))
@@ -356,7 +356,7 @@ impl Inbound {
             None => match wire::decode_append(appends.requests.next().await?) {
                 Ok(request) => request,
                 Err(error) => {
-                    tracing::error!(%error, %from, "entries of the leader cannot be read");
+                    tracing::error!(%error, %from, "cannot decode entries from the leader");
                     return None;
                 }
             },
@@ -381,7 +381,7 @@ impl Inbound {
     async fn lease(&self, from: MemberId, body: Bytes) -> Result<Bytes, Refused> {
         self.known(from)?;
         let answered = Arc::clone(&self.leases).answer(body).await;
-        answered.ok_or_else(|| malformed(CodecError::Malformed { what: "questions on leases" }))
+        answered.ok_or_else(|| malformed(CodecError::Malformed { what: "lease requests" }))
     }
 
     async fn integrity(&self, from: MemberId, body: Bytes) -> Result<Bytes, Refused> {

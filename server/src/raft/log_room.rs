@@ -152,7 +152,7 @@ impl LogStore {
         if has_room() {
             return;
         }
-        tracing::warn!(health = ?self.wal.health(), "the log has no room; waiting for some");
+        tracing::warn!(health = ?self.wal.health(), "the WAL disk is full: waiting for free space");
         for _ in 0..LOOKS_MAX {
             tokio::time::sleep(LOOK_PAUSE).await;
             if has_room() {

@@ -249,7 +249,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         }
         let (done, saved) = waited();
         self.wal.save_vote(codec::encode_vote(vote), done).map_err(io::Error::other)?;
-        let result = saved.await.map_err(|_| io::Error::other("the log stopped"))?;
+        let result = saved.await.map_err(|_| io::Error::other("the WAL stopped"))?;
         result.map_err(io::Error::other)
     }
 

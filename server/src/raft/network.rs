@@ -134,7 +134,7 @@ impl Peer {
         let body = self.call(Call::Vote, wire::encode_vote_request(request), option).await?;
         let mut answer = wire::decode_vote_answer(body).map_err(odd)?;
         terms::check(&answer.vote, request.vote.leader_id().term).map_err(|leap| {
-            tracing::error!(from = %self.to, %leap, "the answer to a candidate is not believed");
+            tracing::error!(from = %self.to, %leap, "ignoring an invalid vote response");
             beyond(leap)
         })?;
         answer.vote_granted &= !has_lost_its_log(&self.member, &answer);
@@ -180,8 +180,8 @@ fn unless_given_up<'s>(
         loop {
             let index = *given_up.borrow_and_update();
             if index > matched {
-                tracing::warn!(%to, matched, "the log waits no more for a member that lags");
-                let why = format!("the log lets go of entry {index}");
+                tracing::warn!(%to, matched, "purging WAL entries that a slow follower still needs");
+                let why = format!("entry {index} is being purged from the WAL");
                 return Some((Err(RPCError::Network(NetworkError::from_string(why))), None));
             }
             tokio::select! {
@@ -283,7 +283,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
             closed = cancel => return Err(StreamingError::Closed(closed)),
         };
         sent.map(SnapshotResponse::new).map_err(|error| {
-            tracing::warn!(to = %self.to, %error, "a snapshot did not arrive");
+            tracing::warn!(to = %self.to, %error, "snapshot transfer failed");
             StreamingError::Unreachable(Unreachable::new(&error))
         })
     }

@@ -57,7 +57,7 @@ impl RaftHandle {
 fn first_proposer(log: &LogStore, applied: u64) -> io::Result<Option<u64>> {
     for index in 1..=applied {
         let entry = log.read(index..index + 1, 0)?.pop();
-        let entry = entry.ok_or_else(|| io::Error::other("the start of the log is purged"))?;
+        let entry = entry.ok_or_else(|| io::Error::other("the start of the WAL is purged"))?;
         if let EntryPayload::Normal(batch) = entry.payload
             && codec::decode_agreement(&batch)?.is_none()
             && let Some(id) = codec::decode_proposal(&batch)?.id

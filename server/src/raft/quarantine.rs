@@ -44,7 +44,7 @@ impl RaftHandle {
         let (_waiting, wanted) = while_waited_for();
         let begun = move || Rebuild::begin(candidate, own, log, &wanted);
         let mut rebuild = Box::new(blocking(begun).await?);
-        tracing::info!(applied = rebuild.applied(), "a copy of another member's store is here");
+        tracing::info!(applied = rebuild.applied(), "received a copy of a peer's store");
         let deadline = tokio::time::Instant::now() + BEHIND_MAX;
         loop {
             // Most of what is missing is applied here, while Raft goes on.
@@ -61,7 +61,7 @@ impl RaftHandle {
                 Took::Ahead(back) => rebuild = back,
             }
             if tokio::time::Instant::now() > deadline {
-                return Err(io::Error::other("the log does not come to where the copy is"));
+                return Err(io::Error::other("the Raft log has not reached the copy's index"));
             }
             tokio::time::sleep(BEHIND_PAUSE).await;
         }

@@ -74,7 +74,7 @@ impl Rebuild {
         let first = self.log.first_index();
         if self.applied() + 1 < first {
             let text = format!(
-                "the copy ends at entry {}, and the log begins at {first} only",
+                "the copy ends at entry {}, but the WAL starts at entry {first}",
                 self.applied()
             );
             return Err(io::Error::other(text));
@@ -89,7 +89,7 @@ impl Rebuild {
             let next = self.applied() + 1;
             let entries = self.log.read(next..upto + 1, CHUNK_BYTES)?;
             if entries.first().is_none_or(|entry| entry.log_id.index != next) {
-                return Err(io::Error::other(format!("entry {next} is not in the log")));
+                return Err(io::Error::other(format!("entry {next} is not in the WAL")));
             }
             let entries = entries
                 .into_iter()

@@ -179,7 +179,7 @@ impl Reconfigurer {
 
     /// Writes what the members agree on into the log, and waits until this one has applied it.
     pub(super) async fn agree(&self, agreement: Agreement) -> Answer {
-        tracing::info!(?agreement, "the members agree");
+        tracing::info!(?agreement, "committing a cluster version change");
         let (done, result) = oneshot::channel();
         let on_complete = Responder::new(move |result: ClientWriteResult| {
             // Whoever asked may have given up waiting.
@@ -340,7 +340,7 @@ impl Reconfigurer {
 
     /// Has a member vote that was added to.
     async fn have_vote(&self, id: MemberId, member: Member) -> Answer {
-        tracing::info!(member = %id, "a new member has caught up and is to vote");
+        tracing::info!(member = %id, "a new member has caught up: promoting it to voter");
         let settled = Member { joining: false, ..member };
         let changes = ChangeMembers::Batch(vec![
             ChangeMembers::SetNodes(BTreeMap::from([(id, settled)])),
@@ -348,7 +348,7 @@ impl Reconfigurer {
         ]);
         let answer = self.write(changes).await;
         if matches!(answer, Answer::Made(_)) {
-            tracing::info!(member = %id, "a new member votes from now on");
+            tracing::info!(member = %id, "promoted a new member to voter");
         }
         answer
     }

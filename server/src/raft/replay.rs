@@ -17,7 +17,7 @@ pub enum ReplayError {
     #[error("write-ahead log")]
     Wal(#[from] keelson_wal::Error),
     /// An entry holds what cannot be read.
-    #[error("entry {index} of the log")]
+    #[error("WAL entry {index}")]
     Entry {
         /// Where it stands.
         index: u64,
@@ -26,7 +26,7 @@ pub enum ReplayError {
         source: CodecError,
     },
     /// The entries do not follow one another.
-    #[error("the log has entry {found} where entry {expected} should be")]
+    #[error("the WAL has entry {found}, expected entry {expected}")]
     Gap {
         /// What should come.
         expected: u64,
@@ -34,7 +34,7 @@ pub enum ReplayError {
         found: u64,
     },
     /// The store refused one.
-    #[error("the store cannot apply what follows entry {after:?}")]
+    #[error("cannot apply the entries after {after:?}")]
     Apply {
         /// The last that it took.
         after: Option<LogPosition>,

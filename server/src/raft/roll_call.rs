@@ -46,7 +46,7 @@ pub(super) async fn roll_call(
             return present;
         }
         if !matches!(tokio::time::timeout_at(end, metrics.changed()).await, Ok(Ok(()))) {
-            tracing::warn!(?present, "not all members answered the roll call");
+            tracing::warn!(?present, "some members did not respond to the quorum check");
             return present;
         }
     }

@@ -120,10 +120,9 @@ pub enum StartError {
     /// was acknowledged after the store's last flush. Or all of any member's log is, and with it what
     /// it had promised to the others.
     #[error(
-        "the store holds entries up to {applied}, but the log ends at {last}: part of the log is \
-         missing, or it is another node's; put the log back to where --wal-dir says, or replace this \
-         member: remove it from the cluster and add it again with an empty directory, or restore a \
-         single node from a backup"
+        "the store has entries up to {applied}, but the WAL ends at {last}: the WAL is incomplete \
+         or belongs to another member; check --wal-dir, or remove this member and add it again \
+         with an empty directory, or restore a single-node cluster from a backup"
     )]
     LogLost {
         /// The last entry the store holds.
@@ -135,10 +134,7 @@ pub enum StartError {
     #[error(transparent)]
     Force(#[from] ForceError),
     /// The cluster has agreed on a version that this server is too old for.
-    #[error(
-        "this server stands for version {own}, the cluster has agreed on {cluster}: start a server \
-         that is not older than the cluster"
-    )]
+    #[error("server version {own} is older than cluster version {cluster}: upgrade this server")]
     TooOld {
         /// This server's.
         own: Version,
@@ -149,7 +145,7 @@ pub enum StartError {
     #[error("raft could not start: {0}")]
     Fatal(String),
     /// The cluster does not know this member.
-    #[error("this member could not make itself known: {0}")]
+    #[error("cannot publish this member to the cluster: {0}")]
     Unknown(ChangeError),
 }
 

@@ -302,7 +302,7 @@ impl StateMachine {
 
     /// Returns once the store takes writes again.
     async fn until_room(&mut self, error: &store::Error) -> io::Result<()> {
-        tracing::error!(%error, "the store's disk is full: nothing is applied until there is room");
+        tracing::error!(%error, "the store's disk is full: apply is paused until space is freed");
         loop {
             tokio::time::sleep(ROOM_PAUSE).await;
             let mut applier = self.applier.take().expect("it was put back");
@@ -315,7 +315,7 @@ impl StateMachine {
                 Err(error) => return Err(io::Error::other(error)),
             }
         }
-        tracing::info!("the store has room again");
+        tracing::info!("the store's disk has free space again: apply resumed");
         Ok(())
     }
 
@@ -344,7 +344,7 @@ impl StateMachine {
         let outcomes = match outcomes {
             Ok(outcomes) => outcomes,
             Err(error) if error.is_damage() => {
-                let what = format!("applying entries met damage: {error}");
+                let what = format!("corruption found while applying entries: {error}");
                 self.integrity.quarantine(Finding { kind: Kind::Store, what });
                 if !self.has_others() {
                     return Err(io::Error::other(error));
@@ -503,7 +503,8 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         meta: &SnapshotMetaOf<TypeConfig>,
         snapshot: SnapshotDir,
     ) -> io::Result<()> {
-        let candidate = snapshot.0.ok_or_else(|| io::Error::other("a snapshot without a store"))?;
+        let candidate =
+            snapshot.0.ok_or_else(|| io::Error::other("the snapshot contains no store"))?;
         let metrics = Arc::clone(&self.timing.metrics);
         let repairs = self.integrity.is_quarantined();
         let _applying = InProgress::begin(&metrics);
@@ -520,7 +521,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         });
         self.applier = Some(installing.await.map_err(io::Error::other)??);
         self.replaced()?;
-        tracing::info!(%meta, "a snapshot has taken the place of the store");
+        tracing::info!(%meta, "installed a snapshot");
         Ok(())
     }
 

@@ -19,7 +19,7 @@ const LEAP_MAX: u64 = 1 << 32;
 
 /// A term that nobody can have come to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("term {told} is too far ahead of term {known} to be true: its sender may be damaged")]
+#[error("term {told} is implausibly far ahead of term {known}: the sender's state may be corrupt")]
 pub(super) struct Leap {
     told: u64,
     known: u64,

@@ -30,7 +30,7 @@ pub(crate) async fn successor(
         if is_sound(transport, id, silence_max).await {
             return Some(id);
         }
-        tracing::debug!(member = %id, "a member cannot take the lead");
+        tracing::debug!(member = %id, "skipping an unhealthy leadership transfer target");
     }
     None
 }
@@ -80,7 +80,7 @@ pub(crate) async fn to(
     to: MemberId,
     timeout: Duration,
 ) -> Option<MemberId> {
-    tracing::info!(from = %own, %to, "handing leadership over");
+    tracing::info!(from = %own, %to, "transferring leadership");
     let transfer = async {
         let timeout = RPC_TIMEOUT * timeout;
         // Where that takes longer, something may be lost, as with every other election.
@@ -103,8 +103,8 @@ pub(crate) async fn to(
         () = transferee_is_gone => None,
     };
     match leader {
-        Some(to) => tracing::info!(from = %own, %to, "leadership was handed over"),
-        None => tracing::warn!(from = %own, %to, "leadership could not be handed over in time"),
+        Some(to) => tracing::info!(from = %own, %to, "leadership transferred"),
+        None => tracing::warn!(from = %own, %to, "leadership transfer timed out"),
     }
     leader
 }

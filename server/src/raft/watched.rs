@@ -82,7 +82,7 @@ impl Watched {
             return;
         };
         if self.refusing.lock().insert((to, refused.why)) {
-            tracing::warn!(%to, why = %refused.why, text = refused.text, "another member refuses");
+            tracing::warn!(%to, why = %refused.why, text = refused.text, "a peer rejects this member's messages");
         }
         if refused.why == Refusal::Removed {
             self.roster.expel();

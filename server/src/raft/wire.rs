@@ -163,7 +163,7 @@ pub(super) fn encode_append_answer(answer: &StreamAppendResult<TypeConfig>) -> B
 }
 
 pub(super) fn decode_append_answer(mut bytes: Bytes) -> Decoded<StreamAppendResult<TypeConfig>> {
-    let what = "append answer";
+    let what = "append response";
     let bytes = &mut bytes;
     let answer = match u8(bytes, what)? {
         0 => Ok(maybe(bytes, what)?),
@@ -204,7 +204,7 @@ pub(super) fn encode_vote_answer(answer: &VoteResponse<TypeConfig>) -> Bytes {
 }
 
 pub(super) fn decode_vote_answer(mut bytes: Bytes) -> Decoded<VoteResponse<TypeConfig>> {
-    let what = "vote answer";
+    let what = "vote response";
     let bytes = &mut bytes;
     version(bytes, what)?;
     let vote = vote(bytes, what)?;
@@ -255,7 +255,7 @@ pub(super) fn encode_transfer_answer(answer: &TransferLeaderResponse<TypeConfig>
 pub(super) fn decode_transfer_answer(
     mut bytes: Bytes,
 ) -> Decoded<TransferLeaderResponse<TypeConfig>> {
-    let what = "transfer answer";
+    let what = "transfer response";
     let bytes = &mut bytes;
     let answer = match u8(bytes, what)? {
         0 => Ok(()),
@@ -312,7 +312,7 @@ pub(super) fn encode_read_answer(id: ReadId, at: Option<&LogId>) -> Bytes {
 }
 
 pub(super) fn decode_read_answer(mut bytes: Bytes) -> Decoded<(ReadId, Option<LogId>)> {
-    let what = "read index answer";
+    let what = "read index response";
     let bytes = &mut bytes;
     let id = ReadId { start: u64(bytes, what)?, number: u64(bytes, what)? };
     let at = if flag(bytes, what)? { None } else { Some(log_id(bytes, what)?) };
@@ -339,7 +339,7 @@ impl Taken {
     }
 
     pub(super) fn decode(mut bytes: Bytes) -> Decoded<Self> {
-        let what = "propose answer";
+        let what = "propose response";
         let got = u8(&mut bytes, what)?;
         end(&bytes, what)?;
         let known = Self::ALL.into_iter().find(|taken| *taken as u8 == got);

@@ -65,7 +65,7 @@ impl AuthService {
         {
             // etcd's error takes precedence.
             self.kv.check_size(&Command::Auth(Box::new(command)))?;
-            let text = format!("keelson: a name has {NAME_BYTES_MAX} bytes at the most");
+            let text = format!("keelson: a name must not exceed {NAME_BYTES_MAX} bytes");
             return Err(Status::invalid_argument(text));
         }
         let command = Command::Auth(Box::new(command));
@@ -129,7 +129,7 @@ impl AuthService {
         match &*self.tokens {
             Tokens::Jwt(signed) => {
                 let token = signed.sign(user, revision).map_err(|error| {
-                    tracing::error!(%error, "a token could not be signed");
+                    tracing::error!(%error, "cannot sign a JWT");
                     Status::internal(format!("keelson: {error}"))
                 })?;
                 Ok((token, self.kv.header(self.kv.store.view().revision())))

@@ -85,8 +85,8 @@ fn check_room(view: &View, space: &Space) -> Result<(), Status> {
         return Ok(());
     }
     Err(Status::resource_exhausted(format!(
-        "keelson: a snapshot needs up to {needed} bytes on this member's disk for a while, and {room} \
-         can be spared; free some, or ask another member"
+        "keelson: the snapshot needs up to {needed} bytes of temporary disk space, but {room} are \
+         available: free some space, or use another member"
     )))
 }
 
@@ -106,8 +106,8 @@ fn back_up(
             // Whatever there was has gone with the backup.
             outbox.has_put_aside.set(false);
             let error = error_chain(&error);
-            tracing::warn!(revision, %error, "a snapshot was not sent");
-            let text = format!("keelson: the snapshot could not be made: {error}");
+            tracing::warn!(revision, %error, "failed to send a snapshot to a client");
+            let text = format!("keelson: cannot create the snapshot: {error}");
             // The client may be what has failed.
             drop(outbox.send(Err(Status::internal(text))));
         }
@@ -145,7 +145,7 @@ fn error_chain(error: &dyn std::error::Error) -> String {
 }
 
 fn in_the_way() -> io::Error {
-    io::Error::other("the disk has no more room for what was put aside")
+    io::Error::other("not enough disk space for temporary files")
 }
 
 /// The way to the client, and what it may take meanwhile.
@@ -178,8 +178,8 @@ impl Outbox {
         };
         match self.runtime.block_on(sending)? {
             Ok(Ok(())) => Ok(()),
-            Ok(Err(_)) => Err(io::Error::other("the client has gone away")),
-            Err(_) => Err(io::Error::other("the client has taken nothing for five minutes")),
+            Ok(Err(_)) => Err(io::Error::other("the client disconnected")),
+            Err(_) => Err(io::Error::other("the client read no data for 5 minutes")),
         }
     }
 
@@ -204,7 +204,8 @@ impl BlobWriter<'_> {
         let blob = self.gathered.split().freeze();
         self.hash.update(&blob);
         let left = self.remaining.checked_sub(blob.len() as u64);
-        self.remaining = left.ok_or_else(|| io::Error::other("longer than it was said to be"))?;
+        self.remaining =
+            left.ok_or_else(|| io::Error::other("the snapshot exceeds its announced size"))?;
         self.send(blob)
     }
 

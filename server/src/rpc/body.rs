@@ -162,7 +162,7 @@ fn trailers(status: &Status) -> HeaderMap {
 /// How an answer ends whose last piece does not come: its client took nothing for too long, or the
 /// node is stopping. What has arrived may look like a whole one.
 fn broken_off() -> Status {
-    Status::aborted("keelson: the answer was broken off before its end")
+    Status::aborted("keelson: the response was interrupted")
 }
 
 /// A message under construction behind its gRPC prefix, so that it is framed without a copy.

@@ -118,7 +118,7 @@ impl Door {
         match known {
             Ok(Holder { user, revision }) => Ok(user_at(&self.store.view(), &user, revision)),
             Err(error) => {
-                tracing::debug!(%error, "a request with a token that is not taken");
+                tracing::debug!(%error, "rejected an auth token");
                 Err(Etcd::InvalidAuthToken.status())
             }
         }

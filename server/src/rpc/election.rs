@@ -136,7 +136,9 @@ impl Observer {
                 None => {
                     let told = self.watching.next().await?;
                     if told.canceled {
-                        return Err(Status::unknown("election: observing lost its place"));
+                        return Err(Status::unknown(
+                            "election: the observed revision is no longer available",
+                        ));
                     }
                     self.header = told.header.unwrap_or(self.header);
                     self.events = told.events.into_iter();

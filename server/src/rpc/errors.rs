@@ -57,8 +57,8 @@ pub(super) fn not_read(error: &ReadError) -> Status {
         ReadError::Unwanted => Status::cancelled(error.to_string()),
         ReadError::Store(error) if error.is_damage() => {
             // The member is about to quarantine itself: another one has what was asked for.
-            tracing::error!(%error, "a read met damage");
-            Status::unavailable(format!("keelson: this member's store is damaged: {error}"))
+            tracing::error!(%error, "corruption found during a read");
+            Status::unavailable(format!("keelson: this member's store is corrupt: {error}"))
         }
         ReadError::Store(error) => {
             tracing::error!(%error, "a read failed in the store");

@@ -44,7 +44,7 @@ impl Lock for FencedLockService {
             Turn::Lost => Err(Etcd::SessionExpired.status()),
             Turn::Overdue => {
                 joined.give_back().await;
-                Err(Status::deadline_exceeded("keelson: the lock was not free within the limit"))
+                Err(Status::deadline_exceeded("keelson: timed out waiting for the lock"))
             }
         }
     }
@@ -130,12 +130,12 @@ impl FencedLockService {
     fn own_ttl(&self, lease: i64, ttl: i64) -> Result<i64, Status> {
         match (lease, ttl) {
             (0, ..=0) => Err(Status::invalid_argument(
-                "keelson: a lock needs a lease, or the ttl of one to make",
+                "keelson: a lock needs a lease, or a ttl for a new lease",
             )),
             (0, _) if ttl > TTL_MAX => Err(Etcd::LeaseTTLTooLarge.status()),
             (0, _) => Ok(ttl.max(self.0.leases.room.ttl_min)),
             (_, 0) => Ok(0),
-            _ => Err(Status::invalid_argument("keelson: a ttl is for lease 0")),
+            _ => Err(Status::invalid_argument("keelson: set either lease or ttl, not both")),
         }
     }
 
@@ -172,7 +172,7 @@ fn claim(key: Bytes, token: i64) -> Result<Claim, Status> {
     }
     let token = self::token(token)?;
     match key.iter().rposition(|byte| *byte == b'/') {
-        None | Some(0) => Err(Status::invalid_argument("keelson: the key is not a lock's")),
+        None | Some(0) => Err(Status::invalid_argument("keelson: the key is not a lock key")),
         Some(slash) => Ok(Claim { name: key.slice(..slash), key: Some(key), token }),
     }
 }
@@ -180,14 +180,14 @@ fn claim(key: Bytes, token: i64) -> Result<Claim, Status> {
 /// A missing key is as old as revision 0: no token may be.
 fn token(token: i64) -> Result<Revision, Status> {
     if token <= 0 {
-        return Err(Status::invalid_argument("keelson: a token is more than 0"));
+        return Err(Status::invalid_argument("keelson: the fencing token must be positive"));
     }
     Ok(Revision(token))
 }
 
 fn wait_limit(millis: i64) -> Result<Duration, Status> {
     let millis = u64::try_from(millis);
-    let millis =
-        millis.map_err(|_| Status::invalid_argument("keelson: the wait limit is less than 0"))?;
+    let millis = millis
+        .map_err(|_| Status::invalid_argument("keelson: the wait limit must not be negative"))?;
     Ok(Duration::from_millis(millis))
 }

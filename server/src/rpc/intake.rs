@@ -221,12 +221,12 @@ fn broken_off(error: StdError) -> Status {
 
 fn crowded_out() -> Status {
     Status::resource_exhausted(
-        "keelson: too many requests have come in part, and this one has stood still longest",
+        "keelson: too many requests are partially received, and this one stalled longest",
     )
 }
 
 fn too_slow() -> Status {
-    Status::deadline_exceeded("keelson: the request did not come to its end in time")
+    Status::deadline_exceeded("keelson: timed out receiving the request")
 }
 
 #[cfg(test)]

@@ -180,7 +180,7 @@ async fn clear_up(queues: Queues, place: Place, mut made: Option<LeaseId>) {
             deleted.map(|is_deleted| places.cleared(&place.key, written, is_deleted))
         };
         if let Err(status) = cleared {
-            tracing::debug!(%status, "a place in a queue could not be given back yet");
+            tracing::debug!(%status, "cannot delete an abandoned waiter key: retrying");
             tokio::time::sleep(RETRY_PAUSE).await;
         }
     }
@@ -214,7 +214,7 @@ async fn linger(queues: Queues, place: Place, written: Revision) -> Result<(), S
     }
     tokio::time::sleep(queues.kv.proposer.timeout()).await;
     while let Err(status) = delete(&queues, &place, written).await {
-        tracing::debug!(%status, "a place in a queue could not be given back yet");
+        tracing::debug!(%status, "cannot delete an abandoned waiter key: retrying");
         tokio::time::sleep(RETRY_PAUSE).await;
     }
     Ok(())

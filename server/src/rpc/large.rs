@@ -84,7 +84,7 @@ fn first_walk(
         })
         .map_err(|error| errors::not_read(&error))?;
     if !is_wanted() {
-        return Err(Status::cancelled("nobody waits for the answer"));
+        return Err(Status::cancelled("the client cancelled the request"));
     }
     let mut totals_bytes = BytesMut::new();
     rows::put_totals(&mut totals_bytes, totals.more, totals.count);

@@ -166,7 +166,7 @@ impl Lease for LeaseService {
         &self,
         _request: Request<Streaming<pb::LeaseKeepAliveRequest>>,
     ) -> Result<Response<NoAnswers>, Status> {
-        Err(Status::unimplemented("keep-alives do not come this way"))
+        Err(Status::unimplemented("internal error: keep-alive routed to the wrong handler"))
     }
 
     async fn lease_time_to_live(

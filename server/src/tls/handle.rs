@@ -156,7 +156,7 @@ impl Tls {
             let shared = Arc::clone(&self.shared);
             // A network file system may take its time, and this thread has better to do.
             if let Err(error) = tokio::task::spawn_blocking(move || shared.look()).await {
-                tracing::error!(%error, "looking at the files of TLS ended in a panic");
+                tracing::error!(%error, "the TLS reload task panicked");
             }
         }
     }
@@ -179,10 +179,10 @@ impl Shared {
         match built {
             Ok(state) => {
                 *self.state.write() = state;
-                tracing::info!(?side, "new certificates are in use from here on");
+                tracing::info!(?side, "reloaded TLS certificates");
             }
             Err(error) => {
-                tracing::error!(?side, %error, "new certificates cannot be used: the old ones stay in use");
+                tracing::error!(?side, %error, "cannot reload TLS certificates: the old ones stay in use");
             }
         }
         *seen = found;

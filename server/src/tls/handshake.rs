@@ -84,7 +84,7 @@ impl TlsListener {
     }
 
     async fn handshake(&self, socket: Stream, from: Peer) -> Result<Admitted, String> {
-        let config = self.tls.server().ok_or("there is no certificate to listen with")?;
+        let config = self.tls.server().ok_or("no server certificate is configured")?;
         let accepting = TlsAcceptor::from(config).accept(socket).into_fallible();
         let accepted = match self.tls.options().side {
             Side::Clients => in_turns(accepting).await,
@@ -128,7 +128,7 @@ impl TlsListener {
             Side::Clients => "a client",
             Side::Peers => "a member",
         };
-        tracing::warn!(from, why, suppressed, "{whom} was turned away from TLS");
+        tracing::warn!(from, why, suppressed, "rejected a TLS connection from {whom}");
     }
 }
 

@@ -36,8 +36,8 @@ fn decide(certificate: &Certificate, from: IpAddr) -> Option<bool> {
 
 fn wrong(certificate: &Certificate) -> String {
     format!(
-        "its certificate is for {:?} {:?}, which is not where it connects from \
-         (--peer-skip-client-san-verification takes it from anywhere)",
+        "its certificate is for {:?} {:?}, which does not match its source address \
+         (--peer-skip-client-san-verification disables this check)",
         certificate.ip_addresses, certificate.dns_names
     )
 }

@@ -21,16 +21,16 @@ pub(super) fn certificates(
 pub(super) fn key(file: &Named, bytes: &[u8]) -> Result<PrivateKeyDer<'static>, TlsError> {
     let encrypted = |word: &str| bytes.windows(word.len()).any(|part| part == word.as_bytes());
     if encrypted("BEGIN ENCRYPTED PRIVATE KEY") || encrypted("Proc-Type: 4,ENCRYPTED") {
-        return Err(
-            file.wrong("the key is encrypted: give one that is not, readable by the member alone")
-        );
+        return Err(file.wrong(
+            "encrypted keys are not supported: decrypt it and restrict the file's permissions",
+        ));
     }
     match PrivateKeyDer::from_pem_slice(bytes) {
         Ok(key) => Ok(key),
         Err(pem::Error::NoItemsFound) => {
-            Err(file.wrong("there is no private key in PEM (\"BEGIN ... PRIVATE KEY\") in it"))
+            Err(file.wrong("contains no PEM private key (\"BEGIN ... PRIVATE KEY\")"))
         }
-        Err(error) => Err(file.wrong(format!("is damaged: {error}"))),
+        Err(error) => Err(file.wrong(format!("is malformed: {error}"))),
     }
 }
 
@@ -53,9 +53,9 @@ fn all<T: PemObject>(
 ) -> Result<Vec<T>, TlsError> {
     let found: Vec<T> = T::pem_slice_iter(bytes)
         .collect::<Result<_, _>>()
-        .map_err(|error| file.wrong(format!("is damaged: {error}")))?;
+        .map_err(|error| file.wrong(format!("is malformed: {error}")))?;
     if found.is_empty() {
-        return Err(file.wrong(format!("there is no {what} in PEM ({header:?}) in it")));
+        return Err(file.wrong(format!("contains no PEM {what} ({header:?})")));
     }
     Ok(found)
 }

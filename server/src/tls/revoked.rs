@@ -36,14 +36,14 @@ impl Revoked {
         let mut entries = HashSet::new();
         for der in pem::revocation_lists(file, bytes)? {
             let (_, list) = CertificateRevocationList::from_der(&der).map_err(|error| {
-                file.wrong(format!("is damaged: no revocation list in PEM or DER: {error}"))
+                file.wrong(format!("is not a valid CRL in PEM or DER format: {error}"))
             })?;
             let issuer = list.issuer().to_string();
             if !is_signed(&list, &issuer, authorities) {
-                tracing::warn!(%file, issuer, "no trusted authority has signed a revocation list; it still counts");
+                tracing::warn!(%file, issuer, "a CRL is not signed by a trusted CA; it is still enforced");
             }
             if let Some(next) = list.next_update().filter(|next| is_over(*next, now)) {
-                tracing::warn!(%file, issuer, %next, "a revocation list is out of date; it still counts");
+                tracing::warn!(%file, issuer, %next, "a CRL has expired; it is still enforced");
             }
             let revoked = list.iter_revoked_certificates();
             entries.extend(revoked.map(|one| (issuer.clone(), without_zeros(one.raw_serial()))));

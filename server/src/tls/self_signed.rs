@@ -36,10 +36,10 @@ pub(super) fn ensure(
         return Ok(pair);
     }
     let (certificate, key) = make(&fixtures.hosts, years, now)
-        .map_err(|error| format!("no certificate could be made: {error}"))?;
+        .map_err(|error| format!("cannot generate a self-signed certificate: {error}"))?;
     write(dir, &certificate, &key)
         .map_err(|error| format!("{} cannot be written: {error}", dir.display()))?;
-    tracing::info!(file = %pair.certificate.display(), years, "made a certificate");
+    tracing::info!(file = %pair.certificate.display(), years, "generated a self-signed certificate");
     Ok(pair)
 }
 

@@ -179,7 +179,7 @@ impl Builder<'_> {
         if certificate.is_over(self.now) {
             tracing::warn!(%file, subject, expired = %not_after, "a certificate has expired: replace it");
         } else {
-            tracing::info!(%file, subject, valid_until = %not_after, "read a certificate");
+            tracing::info!(%file, subject, valid_until = %not_after, "loaded a certificate");
         }
         Ok(())
     }
@@ -208,7 +208,7 @@ fn key_wrong(files: Option<&Pair<Named>>, error: &Error) -> TlsError {
     if matches!(error, Error::InconsistentKeys(_)) {
         let certificate = &files.certificate;
         return files.key.wrong(format!(
-            "does not belong to the certificate of {certificate}: give the key it was made with"
+            "does not match the certificate in {certificate}: use that certificate's private key"
         ));
     }
     files.key.wrong(format!(
@@ -220,7 +220,10 @@ fn key_wrong(files: Option<&Pair<Named>>, error: &Error) -> TlsError {
 fn host_names(names: &[String]) -> Result<Vec<ServerName<'static>>, TlsError> {
     let one = |name: &String| {
         ServerName::try_from(name.clone()).map_err(|_| {
-            TlsError::new("allowed host names", format!("{name:?} is no host name or IP address"))
+            TlsError::new(
+                "allowed host names",
+                format!("{name:?} is not a host name or IP address"),
+            )
         })
     };
     names.iter().map(one).collect()

@@ -112,17 +112,17 @@ fn a_file_that_cannot_be_used_is_named_with_what_to_do() {
         (
             "cert",
             Some(""),
-            "--peer-cert-file cert: there is no certificate in PEM (\"BEGIN CERTIFICATE\") in it",
+            "--peer-cert-file cert: contains no PEM certificate (\"BEGIN CERTIFICATE\")",
         ),
         (
             "cert",
             Some("garbage\n"),
-            "--peer-cert-file cert: there is no certificate in PEM (\"BEGIN CERTIFICATE\") in it",
+            "--peer-cert-file cert: contains no PEM certificate (\"BEGIN CERTIFICATE\")",
         ),
         (
             "cert",
             Some("-----BEGIN CERTIFICATE-----\n%%\n-----END CERTIFICATE-----\n"),
-            "--peer-cert-file cert: is damaged: ",
+            "--peer-cert-file cert: is malformed: ",
         ),
         (
             "cert",
@@ -133,20 +133,21 @@ fn a_file_that_cannot_be_used_is_named_with_what_to_do() {
         (
             "key",
             Some(""),
-            "--peer-key-file key: there is no private key in PEM (\"BEGIN ... PRIVATE KEY\") in it",
+            "--peer-key-file key: contains no PEM private key (\"BEGIN ... PRIVATE KEY\")",
         ),
-        ("key", Some(&encrypted), "--peer-key-file key: the key is encrypted: "),
+        ("key", Some(&encrypted), "--peer-key-file key: encrypted keys are not supported: "),
         (
             "key",
             Some(&other),
-            "--peer-key-file key: does not belong to the certificate of --peer-cert-file cert: give the key it was made with",
+            "--peer-key-file key: does not match the certificate in --peer-cert-file cert: use \
+             that certificate's private key",
         ),
         (
             "key",
             Some("-----BEGIN PRIVATE KEY-----\nAAAA\n-----END PRIVATE KEY-----\n"),
             "--peer-key-file key: cannot be used: ",
         ),
-        ("ca", Some(&key), "--peer-trusted-ca-file ca: there is no certificate in PEM"),
+        ("ca", Some(&key), "--peer-trusted-ca-file ca: contains no PEM certificate"),
         ("ca", None, "--peer-trusted-ca-file ca: cannot be read: "),
     ] {
         let folder = Folder::new();

@@ -44,12 +44,12 @@ fn reason(error: &Error, other: Other) -> String {
     if let Error::InvalidMessage(InvalidMessage::InvalidContentType) = error {
         let scheme = match other {
             Other::Client => "it must connect with https",
-            Other::Server => "its URL may have to be http",
+            Other::Server => "check whether its URL should use http",
         };
-        return format!("it does not speak TLS: {scheme}");
+        return format!("it does not use TLS: {scheme}");
     }
     if let Error::NoCertificatesPresented = error {
-        return "it shows no certificate".to_owned();
+        return "it presented no certificate".to_owned();
     }
     error.to_string()
 }
@@ -68,13 +68,13 @@ fn certificate(error: &CertificateError) -> String {
         return "its certificate is not valid yet: compare the clocks".to_owned();
     }
     if let CertificateError::UnknownIssuer = error {
-        return "its certificate is not of a trusted authority".to_owned();
+        return "its certificate is not signed by a trusted CA".to_owned();
     }
     if let CertificateError::Revoked = error {
         return "its certificate is revoked".to_owned();
     }
     if let CertificateError::BadSignature = error {
-        return "its certificate is not signed by the authority that it names".to_owned();
+        return "its certificate has an invalid issuer signature".to_owned();
     }
     if let CertificateError::Other(error) = error {
         return error.0.to_string();
@@ -87,12 +87,12 @@ fn refused(alert: AlertDescription) -> String {
     let why = match alert {
         AlertDescription::CertificateExpired => "has expired",
         AlertDescription::CertificateRevoked => "is revoked",
-        AlertDescription::UnknownCA => "is not of an authority that it trusts",
-        AlertDescription::CertificateRequired => "is missing, and it demands one",
+        AlertDescription::UnknownCA => "is not signed by a CA that it trusts",
+        AlertDescription::CertificateRequired => "is required but missing",
         AlertDescription::BadCertificate => "is not valid for the name or address",
-        AlertDescription::UnsupportedCertificate => "is not made for this use",
+        AlertDescription::UnsupportedCertificate => "has an unsupported type or key usage",
         AlertDescription::CertificateUnknown | AlertDescription::AccessDenied => "is not allowed",
-        _ => return format!("it ended the handshake: {alert:?}"),
+        _ => return format!("it aborted the handshake: {alert:?}"),
     };
-    format!("it does not take this member's certificate, which {why} ({alert:?})")
+    format!("it rejected this member's certificate, which {why} ({alert:?})")
 }

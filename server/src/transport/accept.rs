@@ -102,7 +102,8 @@ impl Places {
     /// A place for the next connection, as soon as there is one.
     async fn take(&self) -> OwnedSemaphorePermit {
         if self.free.available_permits() == 0 {
-            let why = "as many connections are open as may be: others wait until one of them ends";
+            let why =
+                "connection limit reached: new connections wait; raise the file descriptor limit";
             self.complain(why);
         }
         let free = Arc::clone(&self.free);
@@ -111,7 +112,7 @@ impl Places {
 
     fn complain(&self, why: &str) {
         if let Some(suppressed) = self.complaints.say("", why) {
-            tracing::warn!(why, open_max = self.max, suppressed, "connections are not accepted");
+            tracing::warn!(why, open_max = self.max, suppressed, "cannot accept connections");
         }
     }
 }
@@ -165,7 +166,7 @@ impl Acceptor {
             .collect();
         for task in tasks {
             if let Err(error) = task.await {
-                tracing::error!(%error, "an acceptor ended");
+                tracing::error!(%error, "a listener task failed");
             }
         }
     }

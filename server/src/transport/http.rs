@@ -140,7 +140,7 @@ impl Http {
             Protocol::Tls => return self.complain(&socket),
         };
         if let Err(error) = ended {
-            tracing::debug!(error, "a connection ended early");
+            tracing::debug!(error, "a connection closed with an error");
         }
     }
 
@@ -191,9 +191,10 @@ impl Http {
     /// Of TLS where it is not spoken, or within TLS.
     fn complain(&self, socket: &Socket) {
         let Some(from) = socket.peer().map(Peer::source) else { return };
-        let why = "it speaks TLS, and this listener does not: use http, or listen with https";
+        let why =
+            "it uses TLS, but this listener does not: connect with http, or listen with https";
         if let Some(suppressed) = self.complaints.say(&from, why) {
-            tracing::warn!(from, why, suppressed, "a connection was turned away");
+            tracing::warn!(from, why, suppressed, "rejected a connection");
         }
     }
 }

@@ -77,7 +77,7 @@ where
             return Ok(answer.clone());
         }
         if under_way.len() >= UNDER_WAY_MAX {
-            return Err(io::Error::other("too many names of hosts are being looked up"));
+            return Err(io::Error::other("too many concurrent DNS lookups"));
         }
         let (told, answer) = watch::channel(None);
         let asked = question.clone();

@@ -53,7 +53,7 @@ impl fmt::Display for Peer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Tcp(address) => address.fmt(f),
-            Self::Unix => f.write_str("a socket file"),
+            Self::Unix => f.write_str("a Unix socket"),
         }
     }
 }

@@ -71,10 +71,10 @@ async fn compact(store: &Store, proposer: &Proposer, revision: Revision) {
         // Somebody compacted further meanwhile.
         Ok(proposal) if proposal.outcome == Err(Rejection::Compacted) => {}
         Ok(proposal) => match proposal.outcome {
-            Ok(_) => tracing::info!(revision = revision.0, "compacted by itself"),
-            Err(error) => tracing::warn!(%error, "could not compact by itself"),
+            Ok(_) => tracing::info!(revision = revision.0, "auto-compaction completed"),
+            Err(error) => tracing::warn!(%error, "auto-compaction was rejected"),
         },
-        Err(error) => tracing::warn!(%error, "could not compact by itself, will try again"),
+        Err(error) => tracing::warn!(%error, "auto-compaction failed: retrying"),
     }
 }
 

@@ -199,7 +199,7 @@ impl Space {
             let this = Arc::clone(&self);
             // It may have to wait for the disk.
             if let Err(error) = tokio::task::spawn_blocking(move || this.look()).await {
-                tracing::error!(%error, "nobody has looked how much room there is");
+                tracing::error!(%error, "disk space check failed");
             }
             drop(measuring);
             warned = self.warn(warned);
@@ -215,7 +215,7 @@ impl Space {
                 self.history.store(bytes, Ordering::Relaxed);
                 self.put_bytes.store(put_bytes, Ordering::Relaxed);
             }
-            Err(error) => tracing::warn!(%error, "the size of the store could not be read"),
+            Err(error) => tracing::warn!(%error, "cannot read the store's size"),
         }
         self.look_at_disks();
     }
@@ -229,7 +229,7 @@ impl Space {
                 }
                 Err(error) => {
                     let dir = dir.display();
-                    tracing::warn!(%error, %dir, "the room on the disk could not be read");
+                    tracing::warn!(%error, %dir, "cannot read the free disk space");
                 }
             }
         }
@@ -287,14 +287,15 @@ impl Space {
                 used,
                 ?quota,
                 disk_free = free,
-                "alarm NOSPACE: no more data until there is room again; compact, delete, or raise the quota"
+                "alarm NOSPACE raised: puts are rejected; delete keys and compact, free disk \
+                 space, or raise the quota"
             );
         } else {
             tracing::info!(
                 used,
                 ?quota,
                 disk_free = free,
-                "there is room again: alarm NOSPACE is over"
+                "alarm NOSPACE cleared: space is available again"
             );
         }
         Ok(())
@@ -318,7 +319,7 @@ impl Space {
             if !members.contains(&alarm.member)
                 && propose(proposer, AlarmCommand { raise: false, alarm }).await.is_ok()
             {
-                tracing::info!(member = alarm.member, "alarm of a member that is gone cleared");
+                tracing::info!(member = alarm.member, "cleared the alarm of a removed member");
             }
         }
     }
@@ -329,7 +330,7 @@ impl Space {
         let share = used.saturating_mul(100) / quota;
         let reached = WARN_PERCENT.into_iter().rfind(|at| share >= *at).unwrap_or(0);
         if reached > warned {
-            tracing::warn!(used, quota, percent = share, "the store fills up");
+            tracing::warn!(used, quota, percent = share, "the store is approaching its quota");
         }
         reached
     }

@@ -58,23 +58,24 @@ pub enum Finding {
     #[error(transparent)]
     Identity(#[from] IdentityError),
     /// The log is damaged.
-    #[error("the log is damaged")]
+    #[error("the WAL is corrupt")]
     Wal(#[from] wal::Error),
     /// It is not known which store counts.
-    #[error("the store is damaged")]
+    #[error("the store is corrupt")]
     Stores(#[from] StoresError),
     /// The store cannot be read.
-    #[error("the store is damaged")]
+    #[error("the store is corrupt")]
     Store(#[from] store::Error),
     /// Its tables do not agree.
-    #[error("the store is damaged: {0}")]
+    #[error("the store is corrupt: {0}")]
     Tables(#[source] VerifyError),
     /// The log cannot be applied.
-    #[error("the log does not fit the store")]
+    #[error("the WAL does not match the store")]
     Replay(#[from] ReplayError),
     /// The log ends before the store, and there is nobody who has the rest.
     #[error(
-        "the log ends at entry {log}, but the store has applied entry {applied}: entries are missing"
+        "the WAL ends at entry {log}, but the store has applied entry {applied}: entries are \
+         missing"
     )]
     Behind {
         /// The log's last.
@@ -83,7 +84,7 @@ pub enum Finding {
         applied: u64,
     },
     /// The store does not hold what the log says.
-    #[error("the log, replayed from its beginning, gives another store")]
+    #[error("replaying the whole WAL produces a different store")]
     Differs(#[source] VerifyError),
 }
 
@@ -129,21 +130,21 @@ pub fn verify(
     progress: &mut Progress<'_>,
 ) -> Result<Verdict, Finding> {
     let copy = Copy::make(data_dir, wal_dir)?;
-    progress("reading the log", 0, 0);
+    progress("reading the WAL", 0, 0);
     let (wal, recovery) = Wal::open(Arc::new(RealDisk), &copy.wal(), wal::Options::default())?;
     let (store, mut applier) = open(&copy.store())?;
     let applied = applier.applied().map(|at| at.index);
-    let verified = tables(&store.view(), "checking the tables", progress)?;
+    let verified = tables(&store.view(), "checking the store", progress)?;
     let state = wal.state();
     let last = state.last.or(state.purged).map_or(0, |id| id.index.0);
     let lacking = applied.map_or(0, |at| at.0).saturating_sub(last);
     if lacking > 0 && !is_sent_again(data_dir, &wal, &store)? {
         return Err(Finding::Behind { log: last, applied: last + lacking });
     }
-    let mut told = |done, total| progress("replaying what the store lacks", done, total);
+    let mut told = |done, total| progress("replaying unflushed entries", done, total);
     let replayed = replay(&wal, applied.map_or(0, |at| at.0 + 1), &mut applier, &mut told)?;
     if replayed > 0 {
-        tables(&store.view(), "checking the tables once more", progress)?;
+        tables(&store.view(), "checking the store after replay", progress)?;
     }
     let from_the_beginning = state.purged.is_none() && state.last.is_some() && lacking == 0;
     if from_the_beginning {

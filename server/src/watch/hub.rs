@@ -318,7 +318,7 @@ impl State {
 
     /// The store cannot be read: nobody may believe that nothing happens.
     pub(super) fn fail(&mut self, error: &StoreError) {
-        tracing::error!(%error, "watchers cannot be told of events");
+        tracing::error!(%error, "cannot read events for watchers");
         self.end_all(&Status::internal(error.to_string()));
     }
 }

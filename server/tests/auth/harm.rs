@@ -136,7 +136,7 @@ async fn what_is_too_long_is_refused() {
         for refused in [root.add_user(&name, "secret").await, root.add_role(&name).await] {
             let refused = refused.unwrap_err();
             assert_eq!(refused.code(), Code::InvalidArgument);
-            assert_eq!(refused.message(), "keelson: a name has 32768 bytes at the most");
+            assert_eq!(refused.message(), "keelson: a name must not exceed 32768 bytes");
         }
     }
     // As any other request that the log does not take.

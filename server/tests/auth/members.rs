@@ -341,7 +341,7 @@ async fn behind_a_snapshot(cluster: &mut Cluster, root: &Asker) {
     root.permit("more", Type::Read, "more", "").await.unwrap();
     root.grant_role("ann", "more").await.unwrap();
     let value = "v".repeat(48 << 10);
-    let replaced = "a snapshot has taken the place of the store";
+    let replaced = "installed a snapshot";
     for part in 0.. {
         assert!(part < 6, "the log is never purged");
         for number in 0..22 {

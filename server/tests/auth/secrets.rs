@@ -14,7 +14,7 @@ use super::signed::jwt;
 const LOUD: [&str; 3] = ["--log-level=debug", CHEAP, "--warning-unary-request-duration=1ns"];
 
 /// What is logged at the level of debugging alone.
-const REFUSED: &str = "a request with a token that is not taken";
+const REFUSED: &str = "rejected an auth token";
 
 /// Files below a folder that hold one of these texts.
 fn found(folder: &Path, texts: &[String]) -> Vec<String> {

@@ -35,7 +35,10 @@ async fn what_is_not_whole_is_refused() {
         refused(&file, &server, &[]);
         if cut < len - 32 {
             let text = refused(&file, &server, &skip);
-            assert!(text.contains("cut short") || text.contains("no database"), "{cut}: {text}");
+            assert!(
+                text.contains("truncated") || text.contains("not a bbolt database"),
+                "{cut}: {text}"
+            );
         }
     }
     for at in (0..len).step_by(len / 40) {
@@ -43,7 +46,7 @@ async fn what_is_not_whole_is_refused() {
         flipped[at] ^= 0x10;
         std::fs::write(&file, &flipped).unwrap();
         let text = refused(&file, &server, &[]);
-        assert!(text.contains("is damaged: its SHA-256 is"), "{at}: {text}");
+        assert!(text.contains("is corrupt: its SHA-256 is"), "{at}: {text}");
     }
     // A hash that is right over pages that are wrong.
     let mut wrong = sound[..len - 32].to_vec();
@@ -57,7 +60,7 @@ async fn what_is_not_whole_is_refused() {
         std::fs::write(&file, &garbage).unwrap();
         refused(&file, &server, &[]);
         let text = refused(&file, &server, &skip);
-        assert!(text.contains("no database"), "{text}");
+        assert!(text.contains("not a bbolt database"), "{text}");
     }
     let text = refused(Path::new("/nonexistent/backup.db"), &server, &[]);
     assert!(text.contains("cannot read /nonexistent/backup.db: No such file"), "{text}");
@@ -93,4 +96,14 @@ fn refused_flags(file: &Path, server: &Server, flags: &[&str]) -> String {
     let output = Tool::Keelson.run(own.iter().chain(flags));
     assert!(!output.status.success() && !server.data_dir.exists());
     stderr(&output)
+}
+
+#[test]
+fn a_directory_is_not_reported_as_a_corrupt_snapshot() {
+    let dir = tempfile::tempdir().unwrap();
+    let refused = Tool::Keelson.run(["hashkv", dir.path().to_str().unwrap()]);
+    assert!(
+        !refused.status.success() && stderr(&refused).contains("is a directory"),
+        "{refused:?}"
+    );
 }

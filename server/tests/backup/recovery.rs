@@ -126,7 +126,7 @@ async fn members_with_no_backup_or_another_one_refuse_each_other() {
     write(&source).await;
     let mut cluster = Cluster::prepare(3, &[]);
     cluster.servers[0].spawn();
-    cluster.servers[0].wait_log("listening for other members");
+    cluster.servers[0].wait_log("listening for peers");
     for (server, file) in cluster.servers[1..].iter_mut().zip([older, save(&source, "newer.db")]) {
         succeeded(&Tool::Keelson.restore(&file, server, &[]));
         server.spawn();
@@ -135,7 +135,7 @@ async fn members_with_no_backup_or_another_one_refuse_each_other() {
         let refused_by_both = || {
             let log = server.log();
             assert!(!log.contains("ready to serve"), "{log}");
-            (log.matches("another member refuses").count() == 2).then_some(())
+            (log.matches("a peer rejects this member's messages").count() == 2).then_some(())
         };
         poll(START_BOUND, refused_by_both).expect("both peers refuse it");
     }
@@ -196,7 +196,7 @@ async fn an_empty_minority_with_the_same_cluster_id_gets_the_restored_data() {
     let empty = &cluster.servers[2];
     // A restored leader may send a snapshot at once. Otherwise the comparison finds the difference.
     let has_data =
-        || empty.log().contains("serves again") || empty.log().contains("a snapshot has");
+        || empty.log().contains("is serving again") || empty.log().contains("installed a snapshot");
     poll(START_BOUND, || has_data().then_some(())).expect("it gets the data");
     assert_eq!(keys(empty).await, 1);
 }

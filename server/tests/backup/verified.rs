@@ -47,8 +47,11 @@ async fn what_a_member_left_is_verified_and_not_touched() {
     server.kill();
     let before = files(&server.data_dir);
     let said = verdict(&server);
-    assert!(said.contains("tables agree"), "{said}");
-    assert!(said.contains("all of the log, into an empty store: the same"), "{said}");
+    assert!(said.contains("keys: consistent"), "{said}");
+    assert!(
+        said.contains("the whole WAL, replayed into an empty store, gives the same state"),
+        "{said}"
+    );
     let lock = server.data_dir.join("member/wal/LOCK");
     let mut after = files(&server.data_dir);
     let mut expected = before;
@@ -70,7 +73,7 @@ async fn what_a_member_left_is_verified_and_not_touched() {
     let restored = Server::prepare(Kind::Keelson, &[]);
     succeeded(&Tool::Keelson.restore(&file, &restored, &["--bump-revision=0"]));
     let said = verdict(&restored);
-    assert!(said.contains("no entries") && said.contains("tables agree"), "{said}");
+    assert!(said.contains("no entries") && said.contains("keys: consistent"), "{said}");
     succeeded(&Tool::Keelson.run(["defrag", "--data-dir", restored.data_dir.to_str().unwrap()]));
     for command in ["verify", "defrag"] {
         let nothing = Tool::Keelson.run([command, "--data-dir", "/nonexistent"]);
@@ -108,7 +111,7 @@ async fn a_flipped_byte_is_found() {
                 continue;
             }
             assert_eq!(output.status.code(), Some(1), "{} at {at}", path.display());
-            assert!(text.contains("damaged") && !text.contains("panicked"), "{at}: {text}");
+            assert!(text.contains("corrupt") && !text.contains("panicked"), "{at}: {text}");
             flipped += 1;
         }
         std::fs::write(&path, &bytes).unwrap();
@@ -130,7 +133,7 @@ async fn a_snapshot_hashes_as_in_etcd() {
         }
         let beyond = format!("--rev={}", last + 1);
         let refused = Tool::Keelson.run(["hashkv", file.to_str().unwrap(), &beyond]);
-        assert!(stderr(&refused).contains("is a future one"), "{}", stderr(&refused));
+        assert!(stderr(&refused).contains("is a future revision"), "{}", stderr(&refused));
         // Where a compaction would leave nothing, etcd hashes all that there is.
         client.kv().delete_range(delete_range("\0", "\0")).await.unwrap();
         assert_hashed_alike(&client, &save(&server, "deleted.db"), 0).await;

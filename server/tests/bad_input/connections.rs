@@ -343,7 +343,7 @@ async fn more_connections_than_files_hold_nobody_up() {
     for _ in 0..FILES_MAX + 20 {
         held.push(TcpStream::connect(server.endpoint()).await.unwrap());
     }
-    server.wait_log("as many connections are open as may be");
+    server.wait_log("connection limit reached");
     for _ in 0..12 {
         send(&client, &large()).await.unwrap();
     }

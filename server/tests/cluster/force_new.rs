@@ -82,7 +82,7 @@ async fn one_of_three_goes_on_with_all_that_was_acknowledged() {
     // With the flag once more, and without it.
     left.kill();
     left.launch();
-    assert!(left.log().contains("alone already"), "{}", left.log_tail());
+    assert!(left.log().contains("already a single-node cluster"), "{}", left.log_tail());
     left.flags.pop();
     left.terminate(END_BOUND).expect("it ends");
     left.launch();

@@ -25,7 +25,7 @@ async fn a_member_with_another_token_stays_outside() {
     assert!(!cluster.servers[2].log().contains("ready to serve"), "it has no quorum");
     // Said when it begins, not with every message.
     let lines = cluster.servers[0].log();
-    let said = lines.lines().filter(|line| line.contains("refusing messages")).count();
+    let said = lines.lines().filter(|line| line.contains("rejecting messages")).count();
     assert!((1..=2).contains(&said), "{said} lines:\n{lines}");
 }
 

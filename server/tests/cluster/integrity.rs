@@ -35,11 +35,11 @@ const KEYS: usize = 400;
 /// A copy of the store takes some seconds, so that a quarantine can be looked at.
 const SLOW_HEALING: &str = "--keelson-snapshot-bytes-per-second=100000";
 
-const QUARANTINED: &str = "it is quarantined until it has healed";
-const HEALED: &str = "this member has healed and serves again";
+const QUARANTINED: &str = "is quarantined until it is repaired";
+const HEALED: &str = "repair complete: this member is serving again";
 
 /// A start waits for its comparison for 3 s only.
-const COMPARED_LATER: &str = "history is compared with other members while this one serves";
+const COMPARED_LATER: &str = "the initial hash check continues in the background";
 
 fn key(number: usize) -> String {
     format!("key-{number:04}")
@@ -435,7 +435,7 @@ async fn data_that_differs_is_found_before_it_is_served() {
     }
     let server = &cluster.servers[victim];
     // It serves now: but not this.
-    assert!(server.log().contains("is not that of most members"), "{}", server.log_tail());
+    assert!(server.log().contains("differs from the majority's"), "{}", server.log_tail());
     let refused = Arc::new(AtomicU64::new(0));
     let client = server.client().await;
     let read = Request::Range(RangeRequest { serializable: true, ..get(key(17)) });
@@ -480,7 +480,7 @@ async fn a_lone_member_that_is_damaged_serves_nobody_and_says_why() {
     server.kill();
     let refused = server.try_launch().unwrap_err();
     assert!(refused.status.is_some_and(|status| !status.success()), "{}", refused.log);
-    for word in ["damaged", table.file_name().unwrap().to_str().unwrap(), "snapshot restore"] {
+    for word in ["corrupt", table.file_name().unwrap().to_str().unwrap(), "snapshot restore"] {
         assert!(refused.log.contains(word), "{word:?} is not in {}", refused.log);
     }
 }
@@ -504,8 +504,8 @@ async fn a_damaged_segment_of_the_log_is_dropped() {
     let before = segments();
     assert!(before.len() > 2, "{before:?}");
     flip(&before[1]);
-    wait_for(&server, "a segment of the log is damaged", FOUND_WITHIN);
-    wait_for(&server, "the damaged segment of the log is gone", HEALED_WITHIN);
+    wait_for(&server, "a WAL segment is corrupt", FOUND_WITHIN);
+    wait_for(&server, "purged the corrupt WAL segment", HEALED_WITHIN);
     assert!(!server.log().contains(QUARANTINED));
     send(&client, &Request::Put(put("after", "v"))).await.unwrap();
     // The next start reads the whole log, and would refuse.
@@ -520,7 +520,7 @@ async fn a_damaged_segment_of_the_log_is_dropped() {
     server.kill();
     fs::remove_dir_all(store_dir(&server)).unwrap();
     let refused = server.try_launch().unwrap_err();
-    for words in ["is empty, and the log begins behind entry", "snapshot restore"] {
+    for words in ["is empty, but the WAL is purged up to entry", "snapshot restore"] {
         assert!(refused.log.contains(words), "{words:?} is not in {}", refused.log);
     }
 }

@@ -106,7 +106,7 @@ async fn check_every_combination(members: usize) {
                 } else {
                     let refused = started.expect_err(&case);
                     assert_eq!(refused.status.and_then(|status| status.code()), Some(1), "{case}");
-                    assert!(!refused.log.contains("listening for other members"), "{case}");
+                    assert!(!refused.log.contains("listening for peers"), "{case}");
                 }
             }
         }
@@ -227,7 +227,7 @@ async fn a_leader_with_a_corrupt_old_segment_sends_a_snapshot() {
     corrupt_second_segment(&cluster.servers[leader]);
     away.launch();
     assert!(cluster.servers[leader].alive(), "{}", cluster.servers[leader].log_tail());
-    away.wait_log("a snapshot has taken the place of the store");
+    away.wait_log("installed a snapshot");
     assert_eq!(count(&away).await, 60);
 }
 

@@ -129,7 +129,7 @@ pub(super) async fn wait_voter(cluster: &Cluster, id: u64) {
 /// Whether a leader's log says that a member votes.
 pub(super) fn votes(log: &str, id: u64) -> bool {
     let own = format!("\"member\":\"{id:x}\"");
-    log.lines().any(|line| line.contains("votes from now on") && line.contains(&own))
+    log.lines().any(|line| line.contains("promoted a new member to voter") && line.contains(&own))
 }
 
 #[tokio::test]

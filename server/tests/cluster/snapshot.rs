@@ -48,7 +48,7 @@ const LARGE_BYTES: usize = 48 << 10;
 type Watching = Streaming<WatchResponse>;
 
 /// The log line of a member whose store was replaced.
-pub(super) const REPLACED: &str = "a snapshot has taken the place of the store";
+pub(super) const REPLACED: &str = "installed a snapshot";
 
 /// What a member says, in its log too, for which nobody should wait.
 const FAR_BEHIND: &str = "this member is far behind";

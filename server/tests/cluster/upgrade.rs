@@ -23,7 +23,9 @@ async fn check_no_corruption_is_reported(cluster: &Cluster) {
     for server in &cluster.servers {
         assert_eq!(status(server).await.errors, [""; 0]);
         let log = server.log();
-        assert!(!log.contains("quarantined") && !log.contains("members differ"), "{log}");
+        for report in ["quarantined", "members differ", "members have different data"] {
+            assert!(!log.contains(report), "{log}");
+        }
     }
 }
 

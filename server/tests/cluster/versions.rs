@@ -153,7 +153,7 @@ async fn a_server_that_is_too_old_does_not_join() {
     let row = |id, url: &str| format!("{{\"id\":{id},\"peerURLs\":[\"{url}\"]}}");
     newer_cluster(listener, format!("[{},{}]", row(1, &other), row(2, &old.peer_url())));
     let refused = old.try_launch().expect_err("it must not start");
-    let told = "cannot join a cluster that has agreed on 3.9.0";
+    let told = "is older than cluster version 3.9.0";
     assert!(refused.log.contains(told), "{}", refused.log);
     assert!(!old.data_dir.join("member").join("identity").exists(), "it is nobody");
 }

@@ -349,7 +349,10 @@ async fn an_answer_without_its_last_piece_is_none() {
         let (output, ()) = tokio::join!(output, answer_all(&listener, &body));
         let output = output.unwrap();
         let told = (output.code, said(&output.stderr));
-        assert_eq!(told, (Some(1), "Error: the answer ended before its last piece".to_owned()));
+        assert_eq!(
+            told,
+            (Some(1), "Error: the range stream ended before its last chunk".to_owned())
+        );
         assert_eq!(output.stdout, shown.as_bytes());
     }
 }

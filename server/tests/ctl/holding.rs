@@ -156,7 +156,7 @@ fn a_command_does_not_outlive_its_lock() {
     out.wait("told\n");
     let output = holder.wait_with_output().unwrap();
     let text = said(&String::from_utf8(output.stderr).unwrap());
-    let lost = "Error: the lock is lost: its lease has ended";
+    let lost = "Error: the lock is lost: its lease expired or was revoked";
     assert_eq!((output.status.code(), text.as_str()), (Some(1), lost));
 }
 

@@ -79,7 +79,7 @@ fn users_log_in_by_flag_variable_and_question() {
     assert_eq!(same(&["--user=root:wrong"], "").0, Some(2));
     let (code, _, stderr) = same(&[], "");
     assert_eq!(code, Some(1));
-    assert!(stderr.contains("Hint: authentication is on: log in with --user"), "{stderr}");
+    assert!(stderr.contains("Hint: authentication is enabled: pass --user"), "{stderr}");
     let mut command = Client::Keelson.command();
     command.env("ETCDCTL_ENDPOINTS", server.endpoint()).env("ETCDCTL_USER", "root:sec:ret");
     command.args(["get", "key"]);

@@ -280,7 +280,7 @@ async fn a_wait_has_a_limit_and_leaves_nothing_behind() {
         for millis in [0, 50] {
             let late = lock(&client, limited(request.clone(), millis)).await.unwrap_err();
             assert_eq!(late.code(), Code::DeadlineExceeded);
-            assert_eq!(late.message(), "keelson: the lock was not free within the limit");
+            assert_eq!(late.message(), "keelson: timed out waiting for the lock");
             assert_eq!(queue(&client, "lock").await, ["lock/a"], "before the answer");
         }
     }
@@ -394,7 +394,7 @@ async fn bad_requests_are_named() {
     grant(&client, 10, 600).await;
     let held = lock(&client, of_lease("lock", 10)).await.unwrap();
     let no_key = "etcdserver: key is not provided";
-    let no_lease = "keelson: a lock needs a lease, or the ttl of one to make";
+    let no_lease = "keelson: a lock needs a lease, or a ttl for a new lease";
     let both = LockRequest { ttl: 5, ..of_lease("lock", 10) };
     let limit = LockRequest { wait_limit_millis: Some(-1), ..of_lease("lock", 10) };
     for (request, code, text) in [
@@ -403,16 +403,16 @@ async fn bad_requests_are_named() {
         (of_ttl("other", 0), Code::InvalidArgument, no_lease),
         (of_ttl("other", -1), Code::InvalidArgument, no_lease),
         (of_ttl("other", 10_000_000_000), Code::OutOfRange, "etcdserver: too large lease TTL"),
-        (both, Code::InvalidArgument, "keelson: a ttl is for lease 0"),
-        (limit, Code::InvalidArgument, "keelson: the wait limit is less than 0"),
+        (both, Code::InvalidArgument, "keelson: set either lease or ttl, not both"),
+        (limit, Code::InvalidArgument, "keelson: the wait limit must not be negative"),
     ] {
         let refused = lock(&client, request.clone()).await.unwrap_err();
         assert_eq!((refused.code(), refused.message()), (code, text), "{request:?}");
     }
     assert_eq!(queue(&client, "other").await, [""; 0]);
 
-    let no_token = "keelson: a token is more than 0";
-    let odd_key = "keelson: the key is not a lock's";
+    let no_token = "keelson: the fencing token must be positive";
+    let odd_key = "keelson: the key is not a lock key";
     for (key, token, text) in [
         (&b""[..], held.token, no_key),
         // A key that is missing was created at 0.

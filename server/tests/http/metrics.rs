@@ -174,7 +174,7 @@ async fn what_both_have_is_alike() {
 async fn values_move_with_what_is_done() {
     let server = Server::start_with(Kind::Keelson, EXTENSIVE);
     // For that it has written an entry of its own, which is counted as well.
-    server.wait_log("keeps the time of leases");
+    server.wait_log("started the lease expiry timers");
     let before = Page::of(&server);
     let client = server.client().await;
     let value = "v".repeat(1_000);

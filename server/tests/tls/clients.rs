@@ -142,8 +142,8 @@ async fn a_certificate_is_demanded() {
     let foreign = Authority::new("foreign").issue(&Wanted::default());
     let foreign = gets_through(&Trust::new(&ca.pem(), Some(&foreign)), &server).await;
     assert!(foreign.as_ref().is_err_and(|error| error.contains("UnknownCA")), "{foreign:?}");
-    server.wait_log("it shows no certificate");
-    server.wait_log("its certificate is not of a trusted authority");
+    server.wait_log("it presented no certificate");
+    server.wait_log("its certificate is not signed by a trusted CA");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -166,7 +166,7 @@ async fn host_names_and_lists_hold_for_clients_too() {
 
     // A list takes back what it was used for a moment ago, as nothing is remembered.
     files.put("crl.pem", &ca.revoke(&[1]));
-    server.wait_log("new certificates are in use");
+    server.wait_log("reloaded TLS certificates");
     let now = gets_through(&trust(&client), &server).await;
     assert!(now.as_ref().is_err_and(|error| error.contains("CertificateRevoked")), "{now:?}");
     gets_through(&trust(&revoked), &server).await.unwrap();

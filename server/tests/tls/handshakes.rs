@@ -92,7 +92,7 @@ async fn tls_on_a_port_in_clear_text_is_told_once() {
             assert!(Trust::new(&ca.pem(), None).connect(port).await.is_err());
         }
     }
-    let lines = lines(&server, "it speaks TLS, and this listener does not");
+    let lines = lines(&server, "it uses TLS, but this listener does not");
     // Each thread that serves clients may say it.
     assert!((2..=10).contains(&lines), "{lines} lines");
     server.client().await.kv().put(put("key", "value")).await.unwrap();

@@ -62,7 +62,7 @@ async fn members_replicate_over_mutual_tls_and_survive_a_kill() {
         // Whoever has no patience left, or is killed, closes what it has begun.
         let has_gone = ["closed the connection", "Broken pipe", "reset by peer"];
         let turned_away = |line: &&str| {
-            line.contains("turned away") && !has_gone.iter().any(|why| line.contains(why))
+            line.contains("rejected a") && !has_gone.iter().any(|why| line.contains(why))
         };
         assert_eq!(log.lines().find(turned_away), None, "{}", server.log_tail());
     }
@@ -120,7 +120,7 @@ async fn members_in_clear_text_and_over_tls_know_one_another() {
     cluster.introduce();
     cluster.launch();
     use_it(&cluster, "mixed").await;
-    assert!(cluster.servers[2].log().contains("no https or unixs URL to listen on"));
+    assert!(cluster.servers[2].log().contains("no listen URL uses https or unixs"));
     cluster.check_same_data().await;
 }
 
@@ -160,7 +160,7 @@ async fn a_certificate_for_other_places_is_not_taken_unless_told_so() {
     }
     cluster.servers[0].spawn();
     cluster.servers[1].spawn();
-    cluster.servers[0].wait_log("which is not where it connects from");
+    cluster.servers[0].wait_log("which does not match its source address");
     assert!(!cluster.servers[0].log().contains("ready to serve"));
     cluster.kill();
     for server in &mut cluster.servers {

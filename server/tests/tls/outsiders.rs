@@ -76,8 +76,8 @@ async fn a_member_without_the_right_certificate_is_kept_out_and_both_sides_say_w
         .kept_out(
             "foreign authority",
             |g| g.files[2].put_identity(&foreign.issue(&Wanted::default())),
-            "its certificate is not of a trusted authority",
-            "not of an authority that it trusts (UnknownCA)",
+            "its certificate is not signed by a trusted CA",
+            "not signed by a CA that it trusts (UnknownCA)",
             Guarded::good,
         )
         .await;
@@ -116,7 +116,7 @@ async fn a_member_without_the_right_certificate_is_kept_out_and_both_sides_say_w
             |g| {
                 lists(g, THIRD);
                 for server in &g.cluster.servers[..2] {
-                    server.wait_log("new certificates are in use");
+                    server.wait_log("reloaded TLS certificates");
                 }
             },
             "its certificate is revoked",
@@ -150,7 +150,7 @@ async fn nobody_without_a_certificate_reaches_a_member() {
     let none = Trust { alpn: &["http/1.1"], ..Trust::new(&guarded.ca.pem(), None) };
     let error = none.http1(server.peer_port, "/members").await.unwrap_err();
     assert!(error.to_string().contains("CertificateRequired"), "{error}");
-    server.wait_log("it shows no certificate");
+    server.wait_log("it presented no certificate");
     let identity = guarded.ca.issue(&Wanted::default());
     let good = Trust { identity: Some(identity), ..none };
     let members = good.http1(server.peer_port, "/members").await.unwrap();
@@ -169,6 +169,6 @@ async fn a_member_that_shows_none_is_told_so() {
     cluster.introduce();
     cluster.servers[0].spawn();
     cluster.servers[1].spawn();
-    cluster.servers[1].wait_log("is missing, and it demands one (CertificateRequired)");
-    cluster.servers[0].wait_log("it shows no certificate");
+    cluster.servers[1].wait_log("is required but missing (CertificateRequired)");
+    cluster.servers[0].wait_log("it presented no certificate");
 }

@@ -69,7 +69,7 @@ impl Load {
 /// Waits until both sides of each server have taken so many changes.
 fn taken(servers: &[Server], changes: usize) {
     for server in servers {
-        let seen = || server.log().matches("new certificates are in use from here on").count();
+        let seen = || server.log().matches("reloaded TLS certificates").count();
         let all = poll(START_BOUND, || (seen() >= 2 * changes).then_some(()));
         assert!(all.is_some(), "{} changes, not {changes} of each side", seen());
     }

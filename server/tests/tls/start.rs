@@ -8,15 +8,15 @@ fn a_start_with_files_that_cannot_be_used_is_refused() {
     let ca = Authority::new("ca");
     let other = ca.issue(&Wanted::default());
     for (side, file, text, expected) in [
-        ("", "cert.pem", "rubbish", "there is no certificate in PEM"),
+        ("", "cert.pem", "rubbish", "contains no PEM certificate"),
         (
             "peer-",
             "key.pem",
             other.key.as_str(),
-            "does not belong to the certificate of --peer-cert-file",
+            "does not match the certificate in --peer-cert-file",
         ),
-        ("peer-", "ca.pem", "", "there is no certificate in PEM"),
-        ("", "key.pem", "", "there is no private key in PEM"),
+        ("peer-", "ca.pem", "", "contains no PEM certificate"),
+        ("", "key.pem", "", "contains no PEM private key"),
     ] {
         let files = Files::new(&ca.pem(), &ca.issue(&Wanted::default()));
         files.put(file, text);

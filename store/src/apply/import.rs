@@ -34,7 +34,7 @@ pub enum ImportError {
     #[error(transparent)]
     Store(#[from] Error),
     /// The store has something already.
-    #[error("there is something in the store already")]
+    #[error("the store is not empty")]
     NotEmpty,
     /// A change does not follow from those before it.
     #[error("revision {}.{}, key \"{key}\": {what}", at.main.0, at.sub)]
@@ -136,7 +136,7 @@ impl Importer {
         };
         let wrong = |what| ImportError::Change { at, key: key.escape_ascii().to_string(), what };
         if at <= self.last || at.main <= Revision(0) {
-            return Err(wrong("does not come after the one before it"));
+            return Err(wrong("is out of order"));
         }
         if key.is_empty() {
             return Err(wrong("has no key"));
@@ -156,7 +156,7 @@ impl Importer {
             }
             Change::Deletion(_) => {
                 let prior = match prior {
-                    None if is_visible => return Err(wrong("is deleted, but was not there")),
+                    None if is_visible => return Err(wrong("deletes a key that does not exist")),
                     prior => prior,
                 };
                 self.deletion(at, &key, prior)?;
@@ -283,21 +283,21 @@ fn check(
     is_visible: bool,
 ) -> Result<(), &'static str> {
     if row.mod_revision != at.main {
-        return Err("says another revision than the one it is at");
+        return Err("has a mod revision that differs from its position");
     }
     if row.create_revision > at.main || row.create_revision <= Revision(0) || row.version <= 0 {
-        return Err("says an impossible create revision or version");
+        return Err("has an invalid create revision or version");
     }
     if !is_visible {
         return Ok(());
     }
     match prior.map(|prior| prior.meta) {
         None if row.version == 1 && row.create_revision == at.main => Ok(()),
-        None => Err("is not a key's first version, but there is none before it"),
+        None => Err("has a version above 1 but no previous version"),
         Some(meta) if row.version == meta.version + 1 && row.create_revision == meta.create => {
             Ok(())
         }
-        Some(_) => Err("is not the version that follows the one before it"),
+        Some(_) => Err("does not follow the key's previous version"),
     }
 }
 

@@ -140,7 +140,7 @@ impl Machine {
         let compacted = self.state.compacted;
         let prior = self.prior(key, |meta| meta.at.main <= compacted)?;
         let Some(prior) = prior.filter(|prior| prior.meta.lease == id) else {
-            let what = Malformed("attachment of a key that does not hang on the lease");
+            let what = Malformed("lease attachment of a key that has another lease");
             return Err(corrupt(Table::Meta, &lease::attachment(id, key))(what).into());
         };
         let at = self.next_place()?;

@@ -53,7 +53,7 @@ const COUNT_ONLY: u8 = 2;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DecodeError {
     /// They end inside a field.
-    #[error("the batch of commands ends inside {0}")]
+    #[error("the batch of commands is truncated in {0}")]
     Truncated(&'static str),
     /// A later version wrote them, or nobody did.
     #[error("batch of commands has version {0}, this code reads {VERSION}")]

@@ -29,7 +29,7 @@ pub enum HistoryError {
     #[error(transparent)]
     Store(#[from] Error),
     /// Nobody wants it any more.
-    #[error("given up, as nobody waits for it any more")]
+    #[error("the read was cancelled")]
     Unwanted,
     /// What does not fit in memory could not be put aside, or not be read back: give up.
     #[error("sorting a backup in {dir}")]

@@ -210,7 +210,7 @@ impl<'a> RunWriter<'a> {
         let len = u32::try_from(bytes.len()).map_err(io::Error::other)?;
         if self.len >= self.room {
             if !(self.scratch.has_room)() {
-                let text = "what is left of the disk is needed for other things";
+                let text = "not enough disk space for temporary files";
                 return Err(io::Error::new(io::ErrorKind::StorageFull, text));
             }
             self.room = self.len + ROOM_BYTES;

@@ -94,7 +94,9 @@ impl Reader<'_> {
             assert!(place.main > revision, "a walk stays above the revision it looks for");
             match self.at(place, |record| step(record, key, revision, read))? {
                 Step::To(next) if next < place => place = next,
-                Step::To(_) => return Err(broken(place, "a pointer that does not lead back")),
+                Step::To(_) => {
+                    return Err(broken(place, "version pointer that does not point backward"));
+                }
                 Step::Done => return Ok(()),
                 Step::Found(found) => {
                     return self.at(found, |record| {
@@ -122,7 +124,7 @@ impl Reader<'_> {
             let look = look.take().expect("a key has one record");
             seen = Some(log::decode(place, record).and_then(|record| look(&record)));
         })?;
-        let seen = seen.ok_or_else(|| broken(place, "a record that is pointed to is missing"))?;
+        let seen = seen.ok_or_else(|| broken(place, "pointer to a missing record"))?;
         seen.map_err(corrupt(Table::Log, &key))
     }
 }
@@ -146,7 +148,7 @@ fn step(
         return Ok(Step::To(next));
     }
     match record.prev {
-        Prev::None => Err(Malformed("chain of versions, which ends too early")),
+        Prev::None => Err(Malformed("truncated chain of versions")),
         Prev::Pointer(prev) if prev.main > revision => Ok(Step::To(prev)),
         Prev::Pointer(prev) => Ok(Step::Found(prev)),
         Prev::Embedded(old) => {

@@ -103,7 +103,7 @@ impl View {
         }
         if living.bytes != self.live_bytes() {
             return Err(VerifyError::Sum(format!(
-                "living keys and their values take {} bytes, {} are counted",
+                "live keys and values take {} bytes, but the counter says {}",
                 living.bytes,
                 self.live_bytes()
             )));
@@ -118,7 +118,7 @@ impl View {
         let attached = walk.attachments()?;
         if attached != living.attached {
             return Err(VerifyError::Sum(format!(
-                "{attached} keys hang on leases, {} living keys name one",
+                "{attached} keys are attached to leases, but {} live keys have a lease",
                 living.attached
             )));
         }
@@ -177,7 +177,7 @@ impl Walk<'_, '_> {
             let record = record.map_err(corrupt(Table::Log, key))?;
             let at = record.meta.at.main;
             if at > reader.revision {
-                return Err(differs(record.key, at, "it lies beyond the store's revision"));
+                return Err(differs(record.key, at, "it is newer than the store's revision"));
             }
             if at.0 - last.0 > 1 && !jump::may_end_at(Revision(at.0 - 1)) {
                 return Err(differs(record.key, at, "the revision before it is not in the log"));
@@ -210,7 +210,7 @@ impl Walk<'_, '_> {
         let at = record.meta.at;
         let wrong = |what| differs(record.key, at.main, what);
         match record.prev {
-            Prev::None if record.deletion => Err(wrong("a deletion of nothing")),
+            Prev::None if record.deletion => Err(wrong("it deletes a key that does not exist")),
             Prev::None if record.meta.version != 1 || record.meta.create != at.main => {
                 Err(wrong("a first version that is not version 1"))
             }
@@ -219,17 +219,19 @@ impl Walk<'_, '_> {
                 let old = current::decode(old).map_err(corrupt(Table::Log, &log::key(at)))?;
                 follows(record, &old.meta).map_err(wrong)?;
                 if old.meta.at.main > self.reader.compacted {
-                    return Err(wrong("it holds a copy of what has a record of its own"));
+                    return Err(wrong("it embeds a previous version that also has its own record"));
                 }
                 Ok(None)
             }
             Prev::Pointer(prev) if prev.main <= self.reader.compacted => Ok(None),
             Prev::Pointer(prev) => {
-                let mut checked = Err("what it superseded is not in the log");
+                let mut checked = Err("its previous version is not in the log");
                 self.read(prev, |old| {
                     checked = match old.key == record.key && !old.deletion {
                         true => follows(record, &old.meta),
-                        false => Err("what it superseded is another key's, or a deletion"),
+                        false => {
+                            Err("its previous version is a deletion or belongs to another key")
+                        }
                     };
                 })?;
                 checked.map_err(wrong)?;
@@ -266,7 +268,7 @@ impl Walk<'_, '_> {
                         !record.deletion && record.key == key && record.row() == version.row(key);
                 })?;
                 if !same {
-                    return Err(differs(key, at.main, "it is not what the log says"));
+                    return Err(differs(key, at.main, "it differs from its log record"));
                 }
             }
             if lease != LeaseId::NONE {
@@ -275,10 +277,12 @@ impl Walk<'_, '_> {
                 let (hangs, exists) =
                     (has(&lease::attachment(lease, key))?, has(&lease::key(lease))?);
                 let wrong = match (hangs, exists) {
-                    _ if loose => hangs.then_some("it hangs on a lease that is younger"),
+                    _ if loose => {
+                        hangs.then_some("it is attached to a lease that was granted later")
+                    }
                     (true, true) | (false, false) => None,
-                    (false, true) => Some("it does not hang on the lease it names"),
-                    (true, false) => Some("the lease it names does not exist"),
+                    (false, true) => Some("it is not attached to its lease"),
+                    (true, false) => Some("its lease does not exist"),
                 };
                 if let Some(wrong) = wrong {
                     return Err(differs(key, at.main, wrong));
@@ -363,10 +367,10 @@ fn cursor<'a>(
 fn follows(record: &Record<'_>, old: &KeyMeta) -> Result<(), &'static str> {
     let next = if record.deletion { old.version } else { old.version + 1 };
     if old.at >= record.meta.at {
-        return Err("it superseded a later one");
+        return Err("its previous version has a later revision");
     }
     if old.create != record.meta.create || next != record.meta.version {
-        return Err("it does not follow from what it superseded");
+        return Err("it is inconsistent with its previous version");
     }
     Ok(())
 }

@@ -239,7 +239,7 @@ fn a_verification_finds_counts_that_are_wrong() {
         engine.write(&wrong).unwrap();
         let member = open(&engine, ALWAYS);
         let said = member.store.view().verify(&mut |_| {}).unwrap_err().to_string();
-        assert!(said.starts_with(&format!("there are not {keys} keys")), "{said}");
+        assert!(said.starts_with(&format!("the key count {keys} near")), "{said}");
     }
 }
 

@@ -146,5 +146,5 @@ fn bytes_that_were_counted_wrong_are_found() {
     engine.write(&batch).unwrap();
     let member = Member::open(engine);
     let said = member.store.view().verify(&mut |_| ()).unwrap_err().to_string();
-    assert_eq!(said, "living keys and their values take 13 bytes, 14 are counted");
+    assert_eq!(said, "live keys and values take 13 bytes, but the counter says 14");
 }

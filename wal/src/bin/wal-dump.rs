@@ -9,24 +9,24 @@ use clap::Parser;
 use keelson_wal::disk::RealDisk;
 use keelson_wal::dump::{Detail, DumpError, dump};
 
-/// Print what a Keelson log holds, and how the node would judge it.
+/// Print and verify the contents of a Keelson write-ahead log (WAL).
 ///
-/// The log is only read, never changed, and not locked: a stopped node's folder, a copy of it,
-/// or a running node's folder will do (a frame being written meanwhile may look torn).
+/// The WAL is neither changed nor locked, so the member may be running. A frame that is being
+/// written can then appear torn.
 #[derive(Debug, Parser)]
 #[command(
     name = "wal-dump",
     version,
     after_long_help = "\
 Reading the output:
-  segment   one file; 'next index', 'purged' and 'last' are the log's state when it was begun
-  frame     what one fdatasync made durable; 'durable up to' is what was safe before it
+  segment   one file; 'next index', 'purged' and 'last' are the log's state at its creation
+  frame     the records of one fdatasync; 'durable up to' is the synced position before it
   record    entry TERM/INDEX, vote, committed mark, truncation, purge, or clean shutdown
   @N        the byte offset in the segment file
 
 Exit status:
-  0   the log would open; a torn tail (a write that a crash interrupted before anybody was told
-      that it succeeded) is reported and is no damage
+  0   the log would open; a torn tail (a write that a crash interrupted before it was
+      acknowledged) is reported but is not corruption
   1   the log would be refused: corrupt, of another version, or unreadable; the message names
       the segment and the offset, and everything before that place was printed
   2   the command line is wrong
@@ -36,7 +36,7 @@ Examples:
   wal-dump --records --payload 64 DIR | less    every record with the start of its payload"
 )]
 struct Args {
-    /// Folder of the log (the one with the .wal files).
+    /// WAL directory, which contains the .wal files.
     dir: PathBuf,
 
     /// Print a line for each frame.
@@ -47,7 +47,7 @@ struct Args {
     #[arg(long)]
     records: bool,
 
-    /// With --records, show up to this many bytes of each payload, with what is not text escaped.
+    /// With --records, show up to this many bytes of each payload, escaping binary data.
     #[arg(long, value_name = "BYTES", default_value_t = 0)]
     payload: usize,
 }

@@ -101,7 +101,7 @@ pub(crate) fn adopt_spares(
     let mut removed = false;
     for name in others {
         let path = name.in_dir(dir);
-        let failed = |e| Error::io("failed to look at", &path, e);
+        let failed = |e| Error::io("failed to stat", &path, e);
         if matches!(name, FileName::Spare(_)) && spares.len() < SPARES_MAX {
             let file = disk.open(&path).map_err(failed)?;
             if file.len().map_err(failed)? == segment_bytes {

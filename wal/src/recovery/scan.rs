@@ -148,7 +148,8 @@ fn read_header(found: Found) -> Result<SegmentFile, Error> {
     };
     let named = FileName::Segment(header.seq, header.first_index);
     if name != named {
-        let reason = format!("header says it is segment {} of another name", header.seq.0);
+        let reason =
+            format!("the header is for segment {} and does not match the file name", header.seq.0);
         return Err(Error::corrupt(&path, 0, reason));
     }
     if header.file_len != len || len > u64::from(u32::MAX) {
@@ -165,7 +166,7 @@ fn check_chain(segments: &[Arc<SegmentFile>]) -> Result<(), Error> {
         let want = Some((before.header.seq, before.header.nonce));
         if after.header.previous != want || after.header.seq.0 != before.header.seq.0 + 1 {
             let reason = format!(
-                "it follows segment {}, but the one before it in the folder is {}",
+                "it follows segment {}, but the previous segment in the directory is {}",
                 after.header.previous.map_or(0, |(seq, _)| seq.0),
                 before.header.seq.0
             );

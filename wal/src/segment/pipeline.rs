@@ -323,7 +323,7 @@ impl Pipeline {
         let is_kept = has_room
             && segment.header.file_len == self.segment_bytes
             && SegmentFile::is_unread(segment);
-        let failed = |e| Error::io("failed to take back", &segment.path, e);
+        let failed = |e| Error::io("failed to recycle", &segment.path, e);
         if !is_kept {
             self.folder.disk.remove(&segment.path).map_err(failed)?;
             return Ok(None);

@@ -146,7 +146,7 @@ fn report(name: &str, cycle: &[(usize, Why)], txns: &[Txn<'_>], found: &mut Find
             Why::Ww => "ww: appended before",
             Why::Wr => "wr: was read by",
             Why::Rw => "rw: did not see the append of",
-            Why::Realtime => "had ended before the begin of",
+            Why::Realtime => "completed before the start of",
         };
         lines.push(txns[*from].op.to_string());
         lines.push(format!("  {because} #{}", txns[to].op.id));
@@ -158,7 +158,7 @@ fn report(name: &str, cycle: &[(usize, Why)], txns: &[Txn<'_>], found: &mut Find
         })
     });
     let text = format!(
-        "{} transactions over lists of group {} depend on each other in a circle",
+        "{} transactions on the lists of group {} form a dependency cycle",
         cycle.len(),
         group.unwrap_or("?")
     );

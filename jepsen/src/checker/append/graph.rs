@@ -197,7 +197,7 @@ fn check_order(
             found.add("duplicated-element", format!("{key} holds {element} twice"), [""; 0]);
         }
         if !writers.contains_key(&(key, element)) {
-            let text = format!("{key} holds {element}, which nobody appended");
+            let text = format!("{key} contains {element}, which was never appended");
             found.add("phantom-element", text, [""; 0]);
         }
     }
@@ -237,7 +237,7 @@ fn add_list_edges(
         if let Some(writer) = seen.last().and_then(|last| writer_of(last)) {
             link(writer.txn, index, Why::Wr);
             if !writer.is_last && writer.txn != index {
-                let text = format!("{key} is read with half of what one transaction appended");
+                let text = format!("a read of {key} saw only part of a transaction's appends");
                 found.add("G1b", text, [txns[writer.txn].op, txn.op]);
             }
         }

@@ -28,7 +28,10 @@ pub(super) fn explain(group: &Group, history: &History) -> (String, Vec<String>)
         .map(|index| name(&index))
         .collect();
     let order = if order.is_empty() { "none at all".to_owned() } else { order.join(" ") };
-    lines.push(format!("longest order: {order}; then no place is left for {}", stuck.join(" ")));
+    lines.push(format!(
+        "longest valid order: {order}; it cannot be extended with {}",
+        stuck.join(" ")
+    ));
     let mut touched: Vec<&str> = steps
         .iter()
         .flat_map(|step| step.finds.iter().chain(&step.leaves))
@@ -37,8 +40,8 @@ pub(super) fn explain(group: &Group, history: &History) -> (String, Vec<String>)
     touched.sort_unstable();
     touched.dedup();
     let text = format!(
-        "no order of these {} operations on {} explains what they show (keys begin absent; what \
-         does not matter is left out)",
+        "these {} operations on {} are not linearizable (keys start absent; unrelated operations \
+         are omitted)",
         steps.len(),
         touched.join(", ")
     );

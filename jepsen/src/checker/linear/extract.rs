@@ -132,7 +132,7 @@ fn answered(
         };
         if compares.iter().all(holds) {
             return Err(
-                "the conditions hold for what it shows, but it took the other branch".into()
+                "the transaction took a branch that contradicts the values it returned".into()
             );
         }
     }
@@ -208,7 +208,7 @@ impl Raw {
                 self.leaves.insert(key.clone(), None);
                 Ok(())
             }
-            (action, answer) => Err(format!("{action} is answered by: {answer}")),
+            (action, answer) => Err(format!("{action} returned: {answer}")),
         }
     }
 }

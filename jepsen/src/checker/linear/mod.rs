@@ -57,7 +57,7 @@ pub fn check(history: &History, time_max: Duration) -> Verdict {
         }
     }
     let undecided = (!undecided.is_empty())
-        .then(|| format!("no answer within {time_max:?} for {}", undecided.join(", ")));
+        .then(|| format!("no verdict within {time_max:?} for {}", undecided.join(", ")));
     found.verdict(examined, undecided)
 }
 

@@ -60,7 +60,8 @@ impl<'a> Log<'a> {
             for kv in response.answer.kvs() {
                 let known = *self.versions.entry((kv.modified, kv.key.as_str())).or_insert(kv);
                 if known != kv {
-                    let text = format!("one version of {} has two faces: {known} and {kv}", kv.key);
+                    let text =
+                        format!("one version of {} has two values: {known} and {kv}", kv.key);
                     found.add("version-conflict", text, [op]);
                 }
             }
@@ -78,7 +79,7 @@ impl<'a> Log<'a> {
             match (owner, writer) {
                 (Some(owner), Some(writer)) if owner == writer => {}
                 (_, None) => {
-                    found.add("phantom-value", format!("nobody wrote {kv}"), [""; 0]);
+                    found.add("phantom-value", format!("{kv} was never written"), [""; 0]);
                 }
                 (Some(owner), Some(writer)) => {
                     let text = format!("{kv} is seen, but revision {revision} is another write's");
@@ -107,7 +108,7 @@ fn impossible_sight(op: &Op, kv: &Kv, placed: Option<&i64>) -> (&'static str, St
         }
         (Outcome::Ok(response), _) => {
             let revision = response.header.revision;
-            ("applied-twice", format!("{kv} is seen, and its write was answered at {revision}"))
+            ("applied-twice", format!("{kv} is seen, but its write returned revision {revision}"))
         }
         (Outcome::Unknown(_), placed) => {
             let first = placed.copied().unwrap_or_default();

@@ -69,7 +69,7 @@ fn check_answer(
     if op.request.is_serializable() {
         if let Some(told) = local.filter(|told| told.revision > revision) {
             let text = format!(
-                "n{} answers at revision {revision} after it has told {}",
+                "n{} returned revision {revision} after returning {}",
                 op.node + 1,
                 told.revision
             );
@@ -79,12 +79,12 @@ fn check_answer(
     }
     let Some(told) = newest else { return };
     if op.changed() && revision <= told.revision {
-        let text =
-            format!("a write gets revision {revision} after {} has been told", told.revision);
+        let text = format!("a write got revision {revision} after {} was returned", told.revision);
         found.add("revision-went-back", text, [&ops[told.by], op]);
     } else if revision < told.revision {
         let text = format!(
-            "a linearizable answer of revision {revision} begins after {} has been told",
+            "a linearizable request returned revision {revision}, but started after {} was \
+             returned",
             told.revision
         );
         found.add("stale-read", text, [&ops[told.by], op]);
@@ -97,7 +97,7 @@ fn check_placed(ops: &[Op], log: &Log<'_>, bounds: &Bounds, found: &mut Findings
         let op = &ops[*place];
         if op.is_unknown() && *revision <= bounds[*place] {
             let text = format!(
-                "a write is seen at revision {revision}, but {} had been told before it was asked",
+                "a write is seen at revision {revision}, but {} was returned before it started",
                 bounds[*place]
             );
             found.add("effect-before-cause", text, [op]);

@@ -34,7 +34,8 @@ pub(super) fn check(
     let unchecked = replay.unchecked;
     (unchecked > 0).then(|| {
         format!(
-            "{unchecked} answers could not be checked: nobody looked at what unknown writes did"
+            "{unchecked} responses could not be checked: they depend on unobserved indeterminate \
+             writes"
         )
     })
 }
@@ -121,7 +122,7 @@ impl<'a> Replay<'a, '_> {
             eligible(place) && gone.as_ref().is_none_or(|gone| deletes_one_of(request, gone))
         });
         let Some(candidate) = candidate else {
-            let text = format!("nobody can have made revision {revision}");
+            let text = format!("no write explains revision {revision}");
             let evidence = view.map(|(op, _)| op.to_string());
             self.found.add("orphan-revision", text, evidence);
             return;
@@ -162,7 +163,8 @@ impl<'a> Replay<'a, '_> {
             let model = copy.as_mut().unwrap_or(&mut self.model);
             let expected = model.apply(&op.request);
             if model.revision() != revision {
-                let text = format!("a write is answered without effect at revision {revision}");
+                let text =
+                    format!("a write was acknowledged without effect at revision {revision}");
                 self.found.add("missing-effect", text, [op]);
                 continue;
             }

@@ -26,10 +26,10 @@ pub(crate) struct List {
     args: Vec<OsString>,
 }
 
-/// Clear all alarms; what raised them will raise them again if it is still there
+/// Clear all alarms; an alarm returns if its cause persists
 #[derive(Args, Clone, Debug)]
 #[command(after_help = "Examples:
-  compaction 123456                 make room first
+  compaction 123456                 free space first
   alarm disarm")]
 pub(crate) struct Disarm {
     #[arg(hide = true)]

@@ -21,17 +21,17 @@ pub(crate) enum Auth {
     Status(Status),
 }
 
-/// Ask everybody who they are
+/// Enable authentication
 #[derive(Args, Clone, Debug)]
 #[command(after_help = "Examples:
-  user add root                     there must be a root first
-  auth enable                       gives root its role, if it has it not")]
+  user add root                     the root user must exist
+  auth enable                       also grants root the root role")]
 pub(crate) struct Enable {
     #[arg(hide = true)]
     args: Vec<OsString>,
 }
 
-/// Ask nobody who they are
+/// Disable authentication
 #[derive(Args, Clone, Debug)]
 #[command(after_help = "Examples:
   --user root:secret auth disable")]
@@ -40,7 +40,7 @@ pub(crate) struct Disable {
     args: Vec<OsString>,
 }
 
-/// Whether everybody is asked
+/// Show whether authentication is enabled
 #[derive(Args, Clone, Debug)]
 #[command(after_help = "Examples:
   auth status")]

@@ -52,17 +52,17 @@ pub(crate) enum Check {
     Datascale(Datascale),
 }
 
-/// Whether a cluster keeps up with a load, for a minute
+/// Check that a cluster sustains a write load for 60 s
 #[derive(Args, Clone, Debug)]
 #[command(after_help = "Examples:
   check perf --load m               1,000 writes a second from 200 clients
 
-Loads: s, m, l, xl: 150, 1,000, 8,000, 15,000 writes a second. What is written is deleted again.")]
+Loads: s, m, l, xl: 150, 1,000, 8,000, 15,000 writes a second. The keys are deleted afterwards.")]
 pub(crate) struct Perf {
-    /// s, m, l or xl
+    /// Load size: s, m, l or xl
     #[arg(long, default_value = "s")]
     load: String,
-    /// Where the keys go; nothing else may be there
+    /// Prefix for the test keys; it must not contain any keys
     #[arg(long, default_value = "/etcdctl-check-perf/")]
     prefix: String,
     /// Compact the history afterwards
@@ -73,17 +73,17 @@ pub(crate) struct Perf {
     auto_defrag: bool,
 }
 
-/// How much memory a server takes for many keys
+/// Measure a server's memory use for a number of keys
 #[derive(Args, Clone, Debug)]
 #[command(after_help = "Examples:
   --endpoints 10.0.0.1:2379 check datascale --load m
 
-Loads: s, m, l, xl: 10,000, 100,000, 1,000,000, 3,000,000 keys of a kilobyte.")]
+Loads: s, m, l, xl: 10,000, 100,000, 1,000,000, 3,000,000 keys of 1 KiB.")]
 pub(crate) struct Datascale {
-    /// s, m, l or xl
+    /// Load size: s, m, l or xl
     #[arg(long, default_value = "s")]
     load: String,
-    /// Where the keys go; nothing else may be there
+    /// Prefix for the test keys; it must not contain any keys
     #[arg(long, default_value = "/etcdctl-check-datascale/")]
     prefix: String,
     /// Compact the history afterwards
@@ -107,7 +107,7 @@ fn load_of(name: &str) -> Result<&'static Load, Failure> {
     let found = LOADS.iter().find(|load| load.names.iter().any(|n| n.eq_ignore_ascii_case(name)));
     found.ok_or_else(|| {
         Failure::new(code::UNSUPPORTED, format!("unknown load option {name}"))
-            .hint("it is one of s, m, l and xl")
+            .hint("valid loads are s, m, l and xl")
     })
 }
 
@@ -162,7 +162,7 @@ async fn one_client(session: Arc<Session>, writes: Writes, wait: Duration) -> Se
         let digits = writes.key_bytes.saturating_sub(key.len());
         let mut letters = vec![0; digits];
         if chance.fill(&mut letters).is_err() {
-            seen.errors.push("no chance from the system".to_owned());
+            seen.errors.push("cannot get random bytes from the operating system".to_owned());
             break;
         }
         key.extend(letters.iter().map(|byte| b'a' + byte % 26));
@@ -246,7 +246,7 @@ impl Perf {
         let session = Arc::new(ctx.global.connect().await?);
         let prefix = Bytes::copy_from_slice(self.prefix.as_bytes());
         is_empty(&session, &prefix).await?;
-        tell(format!("Writing for {SECONDS} s: {} a second, {} clients", load.rate, load.clients));
+        tell(format!("Writing for {SECONDS} s: {} writes/s, {} clients", load.rate, load.clients));
         let pace = Duration::from_secs(1) * load.clients / load.rate;
         let count = SECONDS * u64::from(load.rate.div_ceil(load.clients)) + 1;
         let writes = Writes {
@@ -338,7 +338,7 @@ async fn resident_bytes(session: &Session) -> Result<u64, Failure> {
         Failure::new(code::ERROR, text)
     };
     let Place::Tcp(host, port) = &target.place else {
-        return Err(failed("metrics are not asked of Unix sockets"));
+        return Err(failed("cannot fetch metrics over a Unix socket"));
     };
     let read = async {
         let mut socket = session.raw_socket(target).await?;
@@ -352,8 +352,9 @@ async fn resident_bytes(session: &Session) -> Result<u64, Failure> {
     let page = read.await.map_err(|error| failed(&crate::os_text(&error)))?;
     let page = String::from_utf8_lossy(&page);
     let line = page.lines().find_map(|line| line.strip_prefix("process_resident_memory_bytes "));
-    let value: f64 =
-        line.and_then(|value| value.trim().parse().ok()).ok_or_else(|| failed("it has none"))?;
+    let value: f64 = line
+        .and_then(|value| value.trim().parse().ok())
+        .ok_or_else(|| failed("the metric is missing"))?;
     #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "it saturates")]
     Ok(value as u64)
 }

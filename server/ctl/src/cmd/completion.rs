@@ -7,11 +7,11 @@ use super::Context;
 use crate::failure::{Failure, code};
 use crate::show::{print, say};
 
-/// Write what a shell needs to complete commands and flags
+/// Print a shell completion script
 #[derive(Args, Clone, Debug)]
 #[command(after_help = "Examples:
   source <(keelson ctl completion bash)       in ~/.bashrc
-  source <(keelson ctl completion zsh)        in ~/.zshrc, behind compinit
+  source <(keelson ctl completion zsh)        in ~/.zshrc, after compinit
   completion fish | source        in ~/.config/fish/config.fish
   completion powershell | Out-String | Invoke-Expression")]
 pub(crate) struct Completion {
@@ -23,7 +23,7 @@ impl Completion {
     pub(super) fn run(&self, ctx: &Context) -> Result<(), Failure> {
         let shell = Shell::from_str(&self.shell, true).map_err(|_| {
             Failure::bad_args(format!("no completion for shell {:?}", self.shell))
-                .hint("it is one of bash, zsh, fish, powershell and elvish")
+                .hint("supported shells are bash, zsh, fish, powershell and elvish")
         })?;
         let mut whole = (ctx.program.whole)();
         let name = whole.get_name().to_owned();

@@ -18,17 +18,17 @@ pub(crate) enum Downgrade {
     Cancel(Cancel),
 }
 
-/// To a version such as 3.6
+/// Validate or start a downgrade to a version such as 3.6
 #[derive(Args, Clone, Debug)]
 #[command(after_help = "Examples:
-  downgrade validate 3.6            whether it can be done
-  downgrade enable 3.6              then start the members with it, one by one")]
+  downgrade validate 3.6            check that it is possible
+  downgrade enable 3.6              then restart the members one by one")]
 pub(crate) struct Target {
     #[arg(value_name = "VERSION")]
     args: Vec<OsString>,
 }
 
-/// Stay at the version that is
+/// Cancel the downgrade in progress
 #[derive(Args, Clone, Debug)]
 #[command(after_help = "Examples:
   downgrade cancel")]

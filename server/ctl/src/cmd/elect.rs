@@ -19,7 +19,7 @@ use crate::failure::{Failure, code};
 use crate::keys::prefix_interval;
 use crate::show::Answer;
 
-/// Stand for election with a value, or watch an election with -l
+/// Campaign in an election with a value, or observe it with -l
 #[derive(Args, Clone, Debug)]
 #[command(after_help = "Examples:
   elect scheduler host-7            waits, prints the key, leads until Ctrl-C
@@ -27,7 +27,7 @@ use crate::show::Answer;
 pub(crate) struct Elect {
     #[arg(value_name = "NAME [VALUE]")]
     args: Vec<OsString>,
-    /// Watch who is elected
+    /// Observe the election instead of campaigning
     #[arg(short, long)]
     listen: bool,
 }

@@ -26,20 +26,20 @@ pub(crate) enum Endpoint {
     Hashkv(HashKv),
 }
 
-/// Whether each endpoint answers a linearizable read, which takes a leader and a quorum
+/// Check that each endpoint serves a linearizable read, which needs a leader and a quorum
 #[derive(Args, Clone, Debug)]
 #[command(after_help = "Examples:
-  endpoint health                   those of --endpoints; exit code 1 if one is ill
+  endpoint health                   exit code 1 if an endpoint is unhealthy
   endpoint health --cluster         all members")]
 pub(crate) struct Health {
     #[arg(hide = true)]
     args: Vec<OsString>,
-    /// All members of the cluster
+    /// Use all endpoints from the member list
     #[arg(long)]
     cluster: bool,
 }
 
-/// Version, size, leader and raft positions of each endpoint
+/// Show the version, size, leader and Raft indexes of each endpoint
 #[derive(Args, Clone, Debug)]
 #[command(after_help = "Examples:
   endpoint status --cluster -w table
@@ -47,22 +47,22 @@ pub(crate) struct Health {
 pub(crate) struct Status {
     #[arg(hide = true)]
     args: Vec<OsString>,
-    /// All members of the cluster
+    /// Use all endpoints from the member list
     #[arg(long)]
     cluster: bool,
 }
 
-/// The hash of all keys and their history; equal on all members at one revision
+/// Show the hash of all keys and their history; healthy members agree at each revision
 #[derive(Args, Clone, Debug)]
 #[command(after_help = "Examples:
   endpoint hashkv --cluster --rev 1234 -w table")]
 pub(crate) struct HashKv {
     #[arg(hide = true)]
     args: Vec<OsString>,
-    /// All members of the cluster
+    /// Use all endpoints from the member list
     #[arg(long)]
     cluster: bool,
-    /// Up to this revision; 0 for all
+    /// Hash up to this revision; 0 means the latest
     #[arg(long, value_name = "REVISION", default_value = "0", value_parser = flag_i64)]
     rev: i64,
 }

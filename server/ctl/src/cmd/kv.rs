@@ -27,42 +27,42 @@ const ONE_WITH_PREFIX: &str =
 #[derive(Args, Clone, Debug)]
 #[command(after_help = "Examples:
   get greeting                      one key
-  get a c                           the keys from a to before c
+  get a c                           the range [a, c)
   get /jobs/ --prefix --keys-only   the names of all jobs
-  get '' --prefix --limit 10        the first ten keys of all
+  get '' --prefix --limit 10        the first ten keys
   get greeting --rev 5 -w json      as it was at revision 5, with its revisions
   get '' --prefix --count-only -w fields")]
 pub(crate) struct Get {
     #[arg(value_name = "KEY [END]")]
     args: Vec<OsString>,
-    /// l: as new as any answer given before; s: as new as the member that is asked
+    /// Read consistency: l (linearizable) or s (serializable)
     #[arg(long, value_name = "l|s", default_value = "l")]
     consistency: String,
-    /// ASCEND or DESCEND
+    /// Sort order: ASCEND or DESCEND
     #[arg(long, default_value = "", hide_default_value = true)]
     order: String,
-    /// CREATE, KEY, MODIFY, VALUE or VERSION
-    #[arg(long, value_name = "WHAT", default_value = "", hide_default_value = true)]
+    /// Sort field: CREATE, KEY, MODIFY, VALUE or VERSION
+    #[arg(long, value_name = "FIELD", default_value = "", hide_default_value = true)]
     sort_by: String,
-    /// No more keys than this; 0 for all
+    /// Maximum number of keys; 0 means no limit
     #[arg(long, default_value = "0", value_parser = flag_i64)]
     limit: i64,
-    /// All keys that begin with KEY
+    /// Select all keys with the prefix KEY
     #[arg(long)]
     prefix: bool,
-    /// All keys from KEY on
+    /// Select all keys greater than or equal to KEY
     #[arg(long)]
     from_key: bool,
-    /// As they were at this revision
+    /// Read at this revision
     #[arg(long, value_name = "REVISION", default_value = "0", value_parser = flag_i64)]
     rev: i64,
-    /// Without the values
+    /// Return only the keys
     #[arg(long)]
     keys_only: bool,
-    /// Only how many; with -w fields
+    /// Return only the number of keys; needs -w fields
     #[arg(long)]
     count_only: bool,
-    /// Only the values; with -w simple
+    /// Print only the values; needs -w simple
     #[arg(long)]
     print_value_only: bool,
     /// Only keys created at this revision or later
@@ -77,7 +77,7 @@ pub(crate) struct Get {
     /// Only keys changed at this revision or before
     #[arg(long, value_name = "REVISION", default_value = "0", value_parser = flag_i64)]
     max_mod_rev: i64,
-    /// Take the answer in pieces, for more keys than fit into memory; needs a server of 3.7
+    /// Stream the result in chunks to limit memory use; needs the etcd 3.7 API
     #[arg(long)]
     stream: bool,
 }
@@ -199,7 +199,7 @@ impl Get {
         }
         // The last piece has the header.
         if whole.header.is_none() {
-            return Err(Failure::new(code::ERROR, "the answer ended before its last piece"));
+            return Err(Failure::new(code::ERROR, "the range stream ended before its last chunk"));
         }
         if ctx.printer.form == Form::Simple { Ok(()) } else { self.show(ctx, &whole) }
     }
@@ -226,23 +226,23 @@ pub(crate) async fn read(
 #[derive(Args, Clone, Debug)]
 #[command(after_help = "Examples:
   put greeting hello
-  put config < config.yaml          the value is the file
-  put lock me --lease 1f3a          deleted when the lease ends
-  put greeting bye --prev-kv        show what was there before
-  put -- -key- -value-              what begins with a dash goes behind --")]
+  put config < config.yaml          read the value from a file
+  put lock me --lease 1f3a          deleted when the lease expires
+  put greeting bye --prev-kv        print the previous value
+  put -- -key- -value-              use -- before arguments that start with a dash")]
 pub(crate) struct Put {
     #[arg(value_name = "KEY [VALUE]")]
     args: Vec<OsString>,
-    /// The lease that the key ends with, in hexadecimal
+    /// Attach the key to this lease id, in hexadecimal
     #[arg(long, value_name = "LEASE", default_value = "0")]
     lease: String,
-    /// Show the key as it was before
+    /// Print the previous key and value
     #[arg(long)]
     prev_kv: bool,
-    /// Keep the value that is there
+    /// Keep the key's current value
     #[arg(long)]
     ignore_value: bool,
-    /// Keep the lease that is there
+    /// Keep the key's current lease
     #[arg(long)]
     ignore_lease: bool,
 }
@@ -261,7 +261,7 @@ impl Put {
             [key] if stdin => (key, value_of_stdin()?),
             [key, value] => (key, bytes(value)),
             [key, value, _, ..] => {
-                tell("Hint: only the first value is written; one with blanks goes between quotes");
+                tell("Hint: only the first value was written; quote a value that contains spaces");
                 (key, bytes(value))
             }
             _ => return Err(Failure::bad_args(Self::USAGE)),
@@ -306,20 +306,20 @@ fn value_of_stdin() -> Result<Bytes, Failure> {
 #[command(after_help = "Examples:
   del greeting
   del /jobs/ --prefix               all jobs
-  del a c --prev-kv                 the keys from a to before c, and what they were")]
+  del a c --prev-kv                 the range [a, c), printing the deleted keys")]
 pub(crate) struct Del {
     #[arg(value_name = "KEY [END]")]
     args: Vec<OsString>,
-    /// All keys that begin with KEY
+    /// Select all keys with the prefix KEY
     #[arg(long)]
     prefix: bool,
-    /// All keys from KEY on
+    /// Select all keys greater than or equal to KEY
     #[arg(long)]
     from_key: bool,
-    /// Two keys are given on purpose: delete what is between them
+    /// Confirm that the two arguments are a range to delete
     #[arg(long)]
     range: bool,
-    /// Show the keys as they were
+    /// Print the deleted keys and values
     #[arg(long)]
     prev_kv: bool,
 }
@@ -362,15 +362,15 @@ impl Del {
     }
 }
 
-/// Forget the history before a revision
+/// Discard the history before a revision
 #[derive(Args, Clone, Debug)]
 #[command(after_help = "Examples:
-  compaction 1234                   all before revision 1234 but what still counts
-  compaction 1234 --physical        and wait until its room is free")]
+  compaction 1234                   drop versions superseded before revision 1234
+  compaction 1234 --physical        also wait until they are removed")]
 pub(crate) struct Compaction {
     #[arg(value_name = "REVISION")]
     args: Vec<OsString>,
-    /// Answer only when the old revisions are gone
+    /// Wait until the old revisions are removed from disk
     #[arg(long)]
     physical: bool,
 }

@@ -28,7 +28,7 @@ pub(crate) enum Lease {
     KeepAlive(KeepAlive),
 }
 
-/// Make a lease that lives for some seconds
+/// Create a lease with a TTL in seconds
 #[derive(Args, Clone, Debug)]
 #[command(after_help = "Examples:
   lease grant 60                    prints the lease's id")]
@@ -37,7 +37,7 @@ pub(crate) struct Grant {
     args: Vec<OsString>,
 }
 
-/// End a lease; its keys are deleted
+/// Revoke a lease and delete its keys
 #[derive(Args, Clone, Debug)]
 #[command(after_help = "Examples:
   lease revoke 32695410dcc0ca06")]
@@ -46,14 +46,14 @@ pub(crate) struct Revoke {
     args: Vec<OsString>,
 }
 
-/// How long a lease still lives
+/// Show the remaining TTL of a lease
 #[derive(Args, Clone, Debug)]
 #[command(after_help = "Examples:
   lease timetolive 32695410dcc0ca06 --keys")]
 pub(crate) struct TimeToLive {
     #[arg(value_name = "LEASE")]
     args: Vec<OsString>,
-    /// And the keys that end with it
+    /// List the keys attached to the lease
     #[arg(long)]
     keys: bool,
 }
@@ -67,7 +67,7 @@ pub(crate) struct List {
     args: Vec<OsString>,
 }
 
-/// Renew a lease, again and again until this command ends
+/// Keep renewing a lease until interrupted
 #[derive(Args, Clone, Debug)]
 #[command(after_help = "Examples:
   lease keep-alive 32695410dcc0ca06
@@ -75,7 +75,7 @@ pub(crate) struct List {
 pub(crate) struct KeepAlive {
     #[arg(value_name = "LEASE")]
     args: Vec<OsString>,
-    /// Renew it once
+    /// Renew the lease once and exit
     #[arg(long)]
     once: bool,
 }

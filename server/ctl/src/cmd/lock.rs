@@ -22,18 +22,18 @@ use crate::show::Answer;
 /// How long a command may take to end once its lock is lost. Nobody protects what it does then.
 const END_GRACE: Duration = Duration::from_secs(5);
 
-/// Take a lock, and hold it until a signal comes or a command ends
+/// Acquire a lock and hold it until interrupted, or while a command runs
 #[derive(Args, Clone, Debug)]
 #[command(after_help = "Examples:
   lock backups                      waits, prints the lock's key, holds it until Ctrl-C
-  lock backups ./backup.sh          runs it while the lock is held, and ends as it does
+  lock backups ./backup.sh          runs it under the lock, returns its exit code
   lock backups --ttl 30 -- ./backup.sh --full
 
-The command has ETCD_LOCK_KEY and ETCD_LOCK_REV; the latter is higher for every later holder.")]
+The command's environment has ETCD_LOCK_KEY and ETCD_LOCK_REV, an increasing fencing token.")]
 pub(crate) struct Lock {
     #[arg(value_name = "NAME [COMMAND...]")]
     args: Vec<OsString>,
-    /// Seconds after which a holder that is not heard of has lost it
+    /// TTL of the lock's lease, in seconds
     #[arg(long, value_name = "SECONDS", default_value = "10", value_parser = flag_i64)]
     ttl: i64,
 }
@@ -86,7 +86,8 @@ async fn hold(
 }
 
 fn gone(failure: &Failure) -> Failure {
-    Failure::new(code::ERROR, "the lock is lost: its lease has ended").hint(failure.text.clone())
+    Failure::new(code::ERROR, "the lock is lost: its lease expired or was revoked")
+        .hint(failure.text.clone())
 }
 
 /// Waits for the lock; the key that it is.

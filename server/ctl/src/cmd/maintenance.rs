@@ -13,7 +13,7 @@ use crate::failure::{Failure, code};
 use crate::go::number::parse_u64;
 use crate::show::{Answer, say, tell};
 
-/// Have members give unused room on disk back
+/// Reclaim unused disk space on members
 #[derive(Args, Clone, Debug)]
 #[command(after_help = "Examples:
   defrag                            the endpoints of --endpoints, one after another
@@ -21,7 +21,7 @@ use crate::show::{Answer, say, tell};
 pub(crate) struct Defrag {
     #[arg(hide = true)]
     args: Vec<OsString>,
-    /// All members of the cluster
+    /// Use all endpoints from the member list
     #[arg(long)]
     cluster: bool,
 }
@@ -51,7 +51,7 @@ impl Defrag {
     }
 }
 
-/// Hand the leadership to another member
+/// Transfer leadership to another member
 #[derive(Args, Clone, Debug)]
 #[command(after_help = "Examples:
   member list                       shows the ids
@@ -79,7 +79,7 @@ impl MoveLeader {
         let Some((endpoint, from)) = leader else {
             let text = format!("no leader endpoint given at [{}]", given.join(" "));
             return Err(Failure::new(code::BAD_ARGS, text).hint(
-                "name all members in --endpoints; `endpoint status --cluster` shows who leads",
+                "list all members in --endpoints; `endpoint status --cluster` shows the leader",
             ));
         };
         let session = ctx.global.open(settings, &[endpoint]).await?;

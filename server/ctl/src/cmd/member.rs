@@ -25,7 +25,7 @@ pub(crate) enum Member {
     List(List),
 }
 
-/// Add a member, which is then to be started
+/// Add a member to the cluster; start it afterwards
 #[derive(Args, Clone, Debug)]
 #[command(after_help = "Examples:
   member add d --peer-urls http://10.0.0.4:2380 --learner
@@ -35,15 +35,15 @@ promoted.")]
 pub(crate) struct Add {
     #[arg(value_name = "NAME")]
     args: Vec<OsString>,
-    /// Where the other members reach it
+    /// Peer URLs of the member, comma-separated
     #[arg(long, value_name = "URL,...", default_value = "", hide_default_value = true)]
     peer_urls: String,
-    /// It does not vote yet
+    /// Add the member as a non-voting learner
     #[arg(long)]
     learner: bool,
 }
 
-/// Take a member out of the cluster
+/// Remove a member from the cluster
 #[derive(Args, Clone, Debug)]
 #[command(after_help = "Examples:
   member remove 8e9e05c52164694d    the id is in `member list`")]
@@ -52,19 +52,19 @@ pub(crate) struct Remove {
     args: Vec<OsString>,
 }
 
-/// Say where the other members reach one
+/// Change the peer URLs of a member
 #[derive(Args, Clone, Debug)]
 #[command(after_help = "Examples:
   member update 8e9e05c52164694d --peer-urls http://10.0.0.5:2380")]
 pub(crate) struct Update {
     #[arg(value_name = "ID")]
     args: Vec<OsString>,
-    /// Where the other members reach it
+    /// Peer URLs of the member, comma-separated
     #[arg(long, value_name = "URL,...", default_value = "", hide_default_value = true)]
     peer_urls: String,
 }
 
-/// Let a learner vote
+/// Promote a learner to a voting member
 #[derive(Args, Clone, Debug)]
 #[command(after_help = "Examples:
   member promote 8e9e05c52164694d   once it has caught up")]
@@ -110,7 +110,7 @@ fn member_id(args: &[OsString]) -> Result<u64, Failure> {
 fn peer_urls(given: &str) -> Result<Vec<String>, Failure> {
     if given.is_empty() {
         return Err(Failure::bad_args("member peer urls not provided")
-            .hint("name them with --peer-urls http://HOST:2380"));
+            .hint("pass --peer-urls http://HOST:2380"));
     }
     let mut urls: Vec<_> = given.split(',').map(|url| url.trim().to_owned()).collect();
     for url in &urls {

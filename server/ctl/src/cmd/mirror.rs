@@ -28,51 +28,51 @@ const PAGE: i64 = 1000;
 /// Pause between two lines that say how many keys have been copied.
 const REPORT: Duration = Duration::from_secs(30);
 
-/// Copy keys to another cluster, and go on as they change
+/// Continuously copy keys to another cluster
 #[derive(Args, Clone)]
 #[command(after_help = "Examples:
   make-mirror 10.1.0.1:2379
   make-mirror 10.1.0.1:2379 --prefix /jobs/ --dest-prefix /copies/jobs/
   make-mirror https://10.1.0.1:2379 --dest-cacert ca.pem --dest-user root:secret
 
-Prints the number of copied changes every 30 s. A change of several keys at once is one change
-there, too.")]
+Prints the number of copied changes every 30 s. Changes from one transaction are written in one
+transaction, up to --max-txn-ops.")]
 pub(crate) struct MakeMirror {
     #[arg(value_name = "DESTINATION")]
     args: Vec<OsString>,
-    /// Only keys that begin with this
+    /// Mirror only keys with this prefix
     #[arg(long, default_value = "", hide_default_value = true)]
     prefix: String,
-    /// Only changes from this revision on; 0 and 1 copy the state first
+    /// Mirror changes from this revision; 0 and 1 copy the current state first
     #[arg(long, value_name = "REVISION", default_value = "0", value_parser = flag_i64)]
     rev: i64,
-    /// Changes in one txn there
+    /// Maximum number of operations per destination transaction
     #[arg(long, value_name = "N", default_value = "128", value_parser = flag_i64)]
     max_txn_ops: i64,
-    /// What --prefix is replaced by
+    /// Prefix that replaces --prefix in the destination
     #[arg(long, default_value = "", hide_default_value = true)]
     dest_prefix: String,
-    /// Leave --prefix away there
+    /// Strip --prefix from keys in the destination
     #[arg(long)]
     no_dest_prefix: bool,
-    /// Show this certificate there
+    /// Client certificate (PEM) for the destination
     #[arg(long, value_name = "FILE", default_value = "", hide_default_value = true)]
     dest_cert: String,
-    /// The key of --dest-cert
+    /// Private key (PEM) for --dest-cert
     #[arg(long, value_name = "FILE", default_value = "", hide_default_value = true)]
     dest_key: String,
-    /// The authority to trust there
+    /// CA bundle (PEM) for verifying the destination
     #[arg(long, value_name = "FILE", default_value = "", hide_default_value = true)]
     dest_cacert: String,
-    /// Do not secure a destination without a scheme
+    /// Connect without TLS if the destination has no scheme
     #[arg(long, num_args = 0..=1, require_equals = true, default_value = "true",
           default_missing_value = "true", value_parser = flag_bool,
           action = clap::ArgAction::Set, value_name = "BOOL")]
     dest_insecure_transport: bool,
-    /// Log in there as NAME:PASSWORD
+    /// Destination user, as NAME or NAME:PASSWORD
     #[arg(long, value_name = "NAME[:PASSWORD]", default_value = "", hide_default_value = true)]
     dest_user: String,
-    /// The password, if --dest-user is a name alone
+    /// Password for --dest-user
     #[arg(long, value_name = "PASSWORD", default_value = "", hide_default_value = true)]
     dest_password: String,
 }
@@ -177,7 +177,8 @@ impl Mirror {
                     "revision {next} is compacted: changes up to {} are lost",
                     response.compact_revision
                 );
-                return Err(Failure::new(code::ERROR, text).hint("begin anew, without --rev"));
+                return Err(Failure::new(code::ERROR, text)
+                    .hint("run again without --rev to copy the current state"));
             }
             if response.canceled {
                 return Err(Failure::new(code::INTERRUPTED, response.cancel_reason));

@@ -62,43 +62,43 @@ pub(crate) enum Command {
     Txn(txn::Txn),
     Compaction(kv::Compaction),
     Watch(watch::Watch),
-    /// Leases: keys that end when nobody renews them
+    /// Manage leases
     #[command(subcommand)]
     Lease(lease::Lease),
     Lock(lock::Lock),
     Elect(elect::Elect),
-    /// Members of the cluster
+    /// Manage cluster membership
     #[command(subcommand)]
     Member(member::Member),
-    /// How members are
+    /// Check the health, status and hash of endpoints
     #[command(subcommand)]
     Endpoint(endpoint::Endpoint),
     MoveLeader(maintenance::MoveLeader),
-    /// Alarms of members
+    /// List and clear alarms
     #[command(subcommand)]
     Alarm(alarm::Alarm),
     Defrag(maintenance::Defrag),
-    /// Backups
+    /// Save, inspect and restore backups
     #[command(subcommand)]
     Snapshot(snapshot::Snapshot),
     MakeMirror(mirror::MakeMirror),
-    /// Authentication on and off
+    /// Enable, disable and inspect authentication
     #[command(subcommand)]
     Auth(auth::Auth),
-    /// Users
+    /// Manage users
     #[command(subcommand)]
     User(user::User),
-    /// Roles, and what they permit
+    /// Manage roles and their permissions
     #[command(subcommand)]
     Role(role::Role),
-    /// Whether a cluster is fast enough, and large enough
+    /// Test a cluster's performance and memory use
     #[command(subcommand)]
     Check(check::Check),
-    /// Going back to an earlier version
+    /// Downgrade the cluster version
     #[command(subcommand)]
     Downgrade(downgrade::Downgrade),
     Completion(completion::Completion),
-    /// Show the flags that all commands have
+    /// Show the global flags
     Options,
     /// Show the version
     Version,

@@ -28,7 +28,7 @@ pub(crate) enum Role {
     RevokePermission(Revoke),
 }
 
-/// Make a role
+/// Create a role
 #[derive(Args, Clone, Debug)]
 #[command(after_help = "Examples:
   role add writers                  permits nothing yet: see role grant-permission")]
@@ -46,7 +46,7 @@ pub(crate) struct Delete {
     args: Vec<OsString>,
 }
 
-/// What a role permits
+/// Show the permissions of a role
 #[derive(Args, Clone, Debug)]
 #[command(after_help = "Examples:
   role get writers")]
@@ -77,7 +77,7 @@ pub(crate) struct Grant {
     span: Span,
 }
 
-/// Take a permission from a role; key and end are those that were granted
+/// Revoke a permission from a role; KEY and END must match the grant
 #[derive(Args, Clone, Debug)]
 #[command(after_help = "Examples:
   role revoke-permission writers /jobs/ --prefix")]
@@ -91,10 +91,10 @@ pub(crate) struct Revoke {
 /// Which keys.
 #[derive(Args, Clone, Debug)]
 struct Span {
-    /// All keys that begin with KEY
+    /// Select all keys with the prefix KEY
     #[arg(long)]
     prefix: bool,
-    /// All keys from KEY on
+    /// Select all keys greater than or equal to KEY
     #[arg(long)]
     from_key: bool,
 }
@@ -188,7 +188,7 @@ impl Grant {
             "READWRITE" => Type::Readwrite,
             _ => {
                 return Err(Failure::bad_args(format!("invalid permission type: {kind}"))
-                    .hint("it is one of read, write and readwrite"));
+                    .hint("valid types are read, write and readwrite"));
             }
         };
         let (key, range_end) = self.span.interval(key, more.first())?;

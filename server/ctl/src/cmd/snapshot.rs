@@ -38,14 +38,14 @@ pub(crate) enum Snapshot {
 #[command(after_help = "Examples:
   --endpoints 10.0.0.1:2379 snapshot save backup.db
 
-A backup is one member's. The file appears when it is whole and synced; `keelson utl snapshot
-restore` makes a data directory of it.")]
+Pass exactly one endpoint. The file appears once it is complete and synced. Restore it with
+`keelson utl snapshot restore`.")]
 pub(crate) struct Save {
     #[arg(value_name = "FILE")]
     args: Vec<OsString>,
 }
 
-/// Verify a snapshot, and say what is in it (now in utl)
+/// Verify and describe a snapshot (deprecated: use keelson utl)
 #[derive(Args, Clone, Debug)]
 #[command(after_help = "Examples:
   snapshot status backup.db -w table")]
@@ -54,7 +54,7 @@ pub(crate) struct Status {
     args: Vec<OsString>,
 }
 
-/// Make a data directory of a snapshot (now in utl, which has the help as well)
+/// Create a data directory from a snapshot (deprecated: use keelson utl)
 #[derive(Args, Clone, Debug)]
 #[command(disable_help_flag = true)]
 pub(crate) struct Restore {
@@ -109,7 +109,7 @@ impl Save {
                 "snapshot must be requested to one selected node, not multiple [{}]",
                 endpoints.join(" ")
             ))
-            .hint("a backup is one member's; name it with --endpoints"));
+            .hint("pass exactly one member in --endpoints"));
         }
         let session = ctx.global.connect().await?;
         let part = path.with_file_name(match path.file_name() {
@@ -124,7 +124,7 @@ impl Save {
         }
         let size = saved.map_err(|failure| failure.with_code(code::INTERRUPTED))?;
         if ctx.global.debug {
-            tell(format!("{} saved, hash checked", human_bytes(size)));
+            tell(format!("{} saved, checksum verified", human_bytes(size)));
         }
         say(format!("Snapshot saved at {}", path.display()))
     }
@@ -163,7 +163,9 @@ async fn fetch(session: &Session, part: &Path) -> Result<u64, Failure> {
     bar.end();
     if left > 0 {
         let text = format!("the snapshot ended early: {left} bytes are missing");
-        return Err(Failure::new(code::INTERRUPTED, text).hint("the member went away; try again"));
+        return Err(
+            Failure::new(code::INTERRUPTED, text).hint("the member disconnected; try again")
+        );
     }
     file.sync_all().map_err(|error| io_failure("syncing", part, &error))?;
     check(part, size)?;
@@ -175,7 +177,9 @@ fn check(part: &Path, size: u64) -> Result<(), Failure> {
     let trailer = u64::try_from(SHA256_OUTPUT_LEN).expect("32 fits");
     if size % PAGE != trailer {
         let text = format!("the snapshot has no hash [bytes: {size}]");
-        return Err(Failure::new(code::INTERRUPTED, text).hint("the stream was cut; try again"));
+        return Err(
+            Failure::new(code::INTERRUPTED, text).hint("the stream was interrupted; try again")
+        );
     }
     let reading = |error: &std::io::Error| io_failure("reading", part, error);
     let file = File::open(part).map_err(|error| reading(&error))?;
@@ -194,8 +198,8 @@ fn check(part: &Path, size: u64) -> Result<(), Failure> {
     if digest.finish().as_ref() == found.as_slice() {
         return Ok(());
     }
-    let text = "the snapshot's hash does not match: it was damaged on its way";
-    Err(Failure::new(code::INTERRUPTED, text).hint("try again; if it stays, try another member"))
+    let text = "snapshot checksum mismatch: the data was corrupted in transit";
+    Err(Failure::new(code::INTERRUPTED, text).hint("try again, or use another member"))
 }
 
 /// Gives the file its name, for good.

@@ -18,14 +18,14 @@ use crate::go::quote::{quote_str, unquote};
 use crate::show::{Answer, say};
 use crate::words::words;
 
-/// Several requests as one, if conditions hold
+/// Run requests atomically, depending on conditions
 ///
 /// Reads three blocks from standard input, each ended by an empty line: conditions, requests for
 /// when all of them hold, requests for when one does not.
 #[derive(Args, Clone, Debug)]
 #[command(
-    after_help = "Conditions compare with =, !=, < or > a key's value, version, create or mod
-revision, or lease; requests are written as commands.
+    after_help = "A condition compares a key's value, version, create revision, mod revision or
+lease, using =, !=, < or >. Requests use the syntax of get, put and del.
 
 Examples:
   txn -i                            asks for each block
@@ -34,7 +34,7 @@ Examples:
 pub(crate) struct Txn {
     #[arg(hide = true)]
     args: Vec<OsString>,
-    /// Ask for each block
+    /// Prompt for each block
     #[arg(short, long)]
     interactive: bool,
 }
@@ -130,7 +130,7 @@ fn parse_compare(line: &str) -> Result<Compare, Failure> {
     let (key, operator, value) = operands(rest).map_err(|[key, operator, value]| {
         let got = format!("{target}({}) {operator} {}", quote_str(&key), quote_str(&value));
         let text = format!("malformed comparison: {line}; got {got}");
-        invalid(text).hint("write it as value(\"key\") = \"text\", both between quotes")
+        invalid(text).hint("use the form value(\"key\") = \"text\", with both strings quoted")
     })?;
     let result = match operator.as_str() {
         "=" => CompareResult::Equal,
@@ -139,7 +139,7 @@ fn parse_compare(line: &str) -> Result<Compare, Failure> {
         "<" => CompareResult::Less,
         other => {
             let text = format!("malformed comparison: {line} (unknown operator {other})");
-            return Err(invalid(text).hint("it is one of =, !=, < and >"));
+            return Err(invalid(text).hint("valid operators are =, !=, < and >"));
         }
     };
     let number = |base| {
@@ -154,7 +154,9 @@ fn parse_compare(line: &str) -> Result<Compare, Failure> {
         "lease" => (CompareTarget::Lease, TargetUnion::Lease(number(16)?)),
         other => {
             let text = format!("malformed comparison: {line} (unknown target {other})");
-            return Err(invalid(text).hint("it is one of value, version, create, mod and lease"));
+            return Err(
+                invalid(text).hint("valid targets are value, version, create, mod and lease")
+            );
         }
     };
     Ok(Compare {

@@ -26,7 +26,7 @@ pub(crate) enum User {
     RevokeRole(RevokeRole),
 }
 
-/// Make a user
+/// Create a user
 #[derive(Args, Clone, Debug)]
 #[command(after_help = "Examples:
   user add ann                      asks for the password, twice
@@ -35,15 +35,15 @@ pub(crate) enum User {
 pub(crate) struct Add {
     #[arg(value_name = "NAME[:PASSWORD]")]
     args: Vec<OsString>,
-    /// Ask for the password on the terminal; else it is a line of standard input
+    /// Prompt for the password; if false, read one line from standard input
     #[arg(long, num_args = 0..=1, require_equals = true, default_value = "true",
           default_missing_value = "true", value_parser = crate::go::number::flag_bool,
           action = clap::ArgAction::Set, value_name = "BOOL")]
     interactive: bool,
-    /// The password
+    /// Password of the new user
     #[arg(long, value_name = "PASSWORD", default_value = "", hide_default_value = true)]
     new_user_password: String,
-    /// No password: the user's certificate says who it is
+    /// Create a user that authenticates only by certificate
     #[arg(long)]
     no_password: bool,
 }
@@ -57,14 +57,14 @@ pub(crate) struct Delete {
     args: Vec<OsString>,
 }
 
-/// The roles of a user
+/// Show the roles of a user
 #[derive(Args, Clone, Debug)]
 #[command(after_help = "Examples:
-  user get ann --detail             and what they permit")]
+  user get ann --detail             roles and their permissions")]
 pub(crate) struct Get {
     #[arg(value_name = "NAME")]
     args: Vec<OsString>,
-    /// And what they permit
+    /// Show the permissions of the user's roles
     #[arg(long)]
     detail: bool,
 }
@@ -78,7 +78,7 @@ pub(crate) struct List {
     args: Vec<OsString>,
 }
 
-/// Give a user another password
+/// Change the password of a user
 #[derive(Args, Clone, Debug)]
 #[command(after_help = "Examples:
   user passwd ann                   asks for it, twice
@@ -86,14 +86,14 @@ pub(crate) struct List {
 pub(crate) struct Passwd {
     #[arg(value_name = "NAME")]
     args: Vec<OsString>,
-    /// Ask for the password on the terminal; else it is a line of standard input
+    /// Prompt for the password; if false, read one line from standard input
     #[arg(long, num_args = 0..=1, require_equals = true, default_value = "true",
           default_missing_value = "true", value_parser = crate::go::number::flag_bool,
           action = clap::ArgAction::Set, value_name = "BOOL")]
     interactive: bool,
 }
 
-/// Give a user a role
+/// Grant a role to a user
 #[derive(Args, Clone, Debug)]
 #[command(after_help = "Examples:
   user grant-role ann writers")]
@@ -102,7 +102,7 @@ pub(crate) struct GrantRole {
     args: Vec<OsString>,
 }
 
-/// Take a role from a user
+/// Revoke a role from a user
 #[derive(Args, Clone, Debug)]
 #[command(after_help = "Examples:
   user revoke-role ann writers")]
@@ -206,7 +206,7 @@ impl Get {
     }
 }
 
-/// What a role permits.
+/// Show the permissions of a role.
 pub(super) async fn show_role(ctx: &Context, session: &Session, role: &str) -> Result<(), Failure> {
     let request = AuthRoleGetRequest { role: role.to_owned() };
     let response = auth!(session, Safety::Read, role_get, request).await?;

@@ -26,29 +26,29 @@ use crate::words::words;
 #[derive(Args, Clone, Debug)]
 #[command(after_help = "Examples:
   watch greeting
-  watch /jobs/ --prefix --rev 1     all that has happened to jobs, and what comes
+  watch /jobs/ --prefix --rev 1     past and future changes
   watch /jobs/ --prefix -- sh -c 'echo $ETCD_WATCH_EVENT_TYPE $ETCD_WATCH_KEY'
   watch -i                          then: watch greeting, watch a c, progress
 
 The command after -- is run for each change, with ETCD_WATCH_REVISION, ETCD_WATCH_EVENT_TYPE,
-ETCD_WATCH_KEY and ETCD_WATCH_VALUE. ETCDCTL_WATCH_KEY and ETCDCTL_WATCH_RANGE_END stand for the
-arguments. A watch goes on by itself when its member goes away, and misses nothing.")]
+ETCD_WATCH_KEY and ETCD_WATCH_VALUE. ETCDCTL_WATCH_KEY and ETCDCTL_WATCH_RANGE_END can replace the
+arguments. After a disconnect, the watch resumes without losing events.")]
 pub(crate) struct Watch {
     #[arg(value_name = "KEY [END]")]
     args: Vec<OsString>,
-    /// Read what to watch from standard input, a line each
+    /// Read watch commands from standard input, one per line
     #[arg(short, long)]
     interactive: bool,
-    /// All keys that begin with KEY
+    /// Select all keys with the prefix KEY
     #[arg(long)]
     prefix: bool,
-    /// From this revision on
+    /// Start at this revision
     #[arg(long, value_name = "REVISION", default_value = "0", value_parser = flag_i64)]
     rev: i64,
-    /// Show each key as it was before
+    /// Print the previous value with each event
     #[arg(long)]
     prev_kv: bool,
-    /// Say now and then how far it has come
+    /// Request periodic progress notifications
     #[arg(long)]
     progress_notify: bool,
     #[arg(last = true, value_name = "COMMAND")]
@@ -95,7 +95,7 @@ impl Watch {
             [key, end] => (bytes(key), Some(bytes(end))),
             _ => {
                 return Err(Failure::bad_args("bad number of arguments")
-                    .hint("`watch KEY`, or `watch KEY END`; a command goes behind --"));
+                    .hint("use `watch KEY` or `watch KEY END`; put a command after --"));
             }
         };
         let (key, range_end) =

@@ -126,13 +126,19 @@ impl Connector {
         let is_tls = error.get_ref().is_some_and(|inner| inner.is::<rustls::Error>());
         let why = match error.kind() {
             io::ErrorKind::ConnectionRefused => {
-                "connection refused: nothing listens there; is the member up, and is this its client URL?".to_owned()
+                "connection refused: check that the member is running and that this is its client \
+                 URL"
+                .to_owned()
             }
             io::ErrorKind::TimedOut => {
-                format!("no answer within {:?}: is a firewall between?", self.dial_timeout)
+                format!(
+                    "no response within {:?}: check the address and any firewall",
+                    self.dial_timeout
+                )
             }
             io::ErrorKind::UnexpectedEof if self.is_secured(target) => {
-                "closed the connection in the TLS handshake: does it serve https there?".to_owned()
+                "connection closed during the TLS handshake: check that the endpoint serves https"
+                    .to_owned()
             }
             _ if is_tls => format!("TLS: {error}; see --cacert, --cert and --key"),
             _ => crate::os_text(error),

@@ -138,7 +138,7 @@ impl Session {
     pub(crate) async fn open(settings: Settings, targets: Vec<Target>) -> Result<Self, Failure> {
         if targets.is_empty() {
             return Err(Failure::new(code::BAD_CONNECTION, "etcdclient: no available endpoints")
-                .hint("name at least one with --endpoints"));
+                .hint("pass at least one endpoint in --endpoints"));
         }
         let connector = Connector::new(targets, settings.tls.clone(), settings.dial_timeout);
         let channel = Mutex::new(channel(&connector, &settings)?);
@@ -320,9 +320,12 @@ impl Session {
     }
 
     fn set_token(&self, token: &str) -> Result<(), Failure> {
-        let value = token
-            .parse()
-            .map_err(|_| Failure::new(code::BAD_CONNECTION, "the token is no header's value"))?;
+        let value = token.parse().map_err(|_| {
+            Failure::new(
+                code::BAD_CONNECTION,
+                "the auth token contains characters that are invalid in a header",
+            )
+        })?;
         *self.token.lock().unwrap_or_else(PoisonError::into_inner) = Some(value);
         Ok(())
     }

@@ -50,7 +50,7 @@ impl Target {
             },
         };
         let authority = rest.split('/').next().unwrap_or_default();
-        let (host, port) = split_port(authority).ok_or_else(|| bad("wants host:port"))?;
+        let (host, port) = split_port(authority).ok_or_else(|| bad("expected host:port"))?;
         Ok(Self { given: given.to_owned(), scheme, place: Place::Tcp(host, port) })
     }
 

@@ -102,7 +102,7 @@ fn read(path: &str) -> Result<Vec<u8>, Failure> {
 }
 
 fn unreadable(path: &str, what: &str, error: &dyn fmt::Display) -> Failure {
-    Failure::bad_args(format!("{path}: no {what} in PEM can be read: {error}"))
+    Failure::bad_args(format!("{path}: cannot read a PEM {what}: {error}"))
 }
 
 fn certificates(path: &str) -> Result<Vec<CertificateDer<'static>>, Failure> {
@@ -110,7 +110,7 @@ fn certificates(path: &str) -> Result<Vec<CertificateDer<'static>>, Failure> {
     let found = CertificateDer::pem_slice_iter(&text).collect::<Result<Vec<_>, _>>();
     let found = found.map_err(|error| unreadable(path, "certificate", &error))?;
     if found.is_empty() {
-        return Err(unreadable(path, "certificate", &"the file has none"));
+        return Err(unreadable(path, "certificate", &"none found in the file"));
     }
     Ok(found)
 }

@@ -92,7 +92,7 @@ pub(crate) fn print(bytes: &[u8]) -> Result<(), Failure> {
     out.write_all(bytes).and_then(|()| out.flush()).map_err(|error| match error.kind() {
         // Whoever read us has seen enough: `| head`.
         io::ErrorKind::BrokenPipe => Failure::silent(code::ERROR),
-        _ => Failure::new(code::ERROR, format!("writing the answer: {error}")),
+        _ => Failure::new(code::ERROR, format!("writing the output: {error}")),
     })
 }
 

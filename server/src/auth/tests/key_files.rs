@@ -10,7 +10,7 @@ fn wrong(method: SignMethod, private: Option<&str>, public: Option<&str>) -> Str
 #[test]
 fn a_key_that_does_not_fit_is_named_with_what_is_needed() {
     use SignMethod as M;
-    let none = "there is no private key in PEM (\"BEGIN ... PRIVATE KEY\") in it";
+    let none = "contains no PEM private key (\"BEGIN ... PRIVATE KEY\")";
     for (method, private, public, expected) in [
         (
             M::Rs256,
@@ -36,7 +36,7 @@ fn a_key_that_does_not_fit_is_named_with_what_is_needed() {
             M::Rs256,
             None,
             Some("rsa.pem"),
-            "pub-key rsa.pem: there is no public key in PEM (\"BEGIN PUBLIC KEY\") in it",
+            "pub-key rsa.pem: contains no PEM public key (\"BEGIN PUBLIC KEY\")",
         ),
         (
             M::Rs256,
@@ -48,7 +48,8 @@ fn a_key_that_does_not_fit_is_named_with_what_is_needed() {
             M::Ps512,
             Some("ec256-sec1.pem"),
             None,
-            "priv-key ec256-sec1.pem: cannot be used: it is of another kind; PS512 needs an RSA key of 2048 to 4096 bits",
+            "priv-key ec256-sec1.pem: cannot be used: it has the wrong key type; PS512 needs an \
+             RSA key of 2048 to 4096 bits",
         ),
         (
             M::Rs256,
@@ -66,7 +67,8 @@ fn a_key_that_does_not_fit_is_named_with_what_is_needed() {
             M::Rs256,
             None,
             Some("ed.pub.pem"),
-            "pub-key ed.pub.pem: cannot be used: it is of another kind; RS256 needs an RSA key of 2048 to 4096 bits",
+            "pub-key ed.pub.pem: cannot be used: it has the wrong key type; RS256 needs an RSA \
+             key of 2048 to 4096 bits",
         ),
         (
             M::Es256,
@@ -90,13 +92,15 @@ fn a_key_that_does_not_fit_is_named_with_what_is_needed() {
             M::Es384,
             None,
             Some("ec256.pub.pem"),
-            "pub-key ec256.pub.pem: cannot be used: it is on another curve, or compressed; ES384 needs an ECDSA key on P-384",
+            "pub-key ec256.pub.pem: cannot be used: it uses the wrong curve, or a compressed \
+             point; ES384 needs an ECDSA key on P-384",
         ),
         (
             M::Es256,
             Some("encrypted.pem"),
             None,
-            "priv-key encrypted.pem: the key is encrypted: give one that is not, readable by the member alone",
+            "priv-key encrypted.pem: encrypted keys are not supported: decrypt it and restrict \
+             the file's permissions",
         ),
         (
             M::EdDsa,
@@ -108,13 +112,14 @@ fn a_key_that_does_not_fit_is_named_with_what_is_needed() {
             M::EdDsa,
             Some("rsa-pkcs1.pem"),
             None,
-            "priv-key rsa-pkcs1.pem: cannot be used: it is of another kind; EdDSA needs an Ed25519 key",
+            "priv-key rsa-pkcs1.pem: cannot be used: it has the wrong key type; EdDSA needs an \
+             Ed25519 key",
         ),
         (
             M::Rs256,
             Some("rsa.pem"),
             Some("other-rsa.pub.pem"),
-            "pub-key other-rsa.pub.pem: does not belong to the key of priv-key: leave it out",
+            "pub-key other-rsa.pub.pem: does not match priv-key: correct or omit it",
         ),
     ] {
         assert_eq!(
@@ -132,7 +137,7 @@ fn an_empty_secret_is_none() {
     std::fs::write(&path, "").unwrap();
     let given = JwtSettings { priv_key: Some(path), ..settings(SignMethod::Hs256, None, None) };
     let error = JwtTokens::load(&given, Arc::new(|| UNIX_EPOCH)).unwrap_err().to_string();
-    assert!(error.ends_with("is empty: its content is the secret"), "{error}");
+    assert!(error.ends_with("is empty: it must contain the HMAC secret"), "{error}");
 }
 
 #[test]

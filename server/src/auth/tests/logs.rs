@@ -85,7 +85,7 @@ fn neither_passwords_nor_tokens_are_told() {
         show(fits.unwrap());
         show(runtime.block_on(passwords.hash(Password::from(SECRET.repeat(9)))));
     });
-    for line in ["tokens are signed ones", "the secret of tokens is short", "TooLong", "alice"] {
+    for line in ["using JWT auth tokens", "the JWT secret is short", "TooLong", "alice"] {
         assert!(text.contains(line), "{line:?} is not in {text}");
     }
     assert!(!text.contains(SECRET), "{text}");

@@ -12,18 +12,18 @@ use crate::cli::reporter::Reporter;
 
 const EXAMPLES: &str = "\
 Examples:
-  Is the backup of an etcd what its members hold?
+  Compare an etcd backup with the etcd members:
     keelson utl hashkv backup.db
     keelson ctl endpoint hashkv --cluster --rev 1234
 
-Members of keelson hash in another way: what they say is for comparing them with each other.";
+Keelson members use a different hash for `endpoint hashkv`: compare it only between members.";
 
 #[derive(Clone, Debug, PartialEq, Eq, Args)]
 #[command(after_help = EXAMPLES)]
 pub(super) struct HashkvArgs {
-    /// The snapshot; its pages are checked, and its hash if it has one
+    /// Snapshot file; its pages are verified, and its checksum if it has one
     file: PathBuf,
-    /// The revision to hash up to; 0 is the file's own
+    /// Hash up to this revision; 0 means the snapshot's revision
     #[arg(long, default_value_t = 0)]
     rev: i64,
 }

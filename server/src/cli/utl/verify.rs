@@ -12,23 +12,23 @@ use crate::verify::{Verdict, verify};
 
 const EXAMPLES: &str = "\
 Examples:
-  A member that is stopped; its data is not changed:
+  Verify a stopped member without changing its data:
     keelson utl verify --data-dir /var/lib/keelson/data
 
-  With a log on a disk of its own, for a script:
+  With a separate WAL directory and JSON output:
     keelson utl verify --data-dir /var/lib/keelson/data --wal-dir /var/lib/keelson-wal -w json
 
-It needs room for a copy of the log beside the data; tables are linked. It ends with 1 if anything
-is wrong, and names the file, the entry or the key. A member that is damaged is best replaced by one
-with an empty directory (docs/operations/members.md); a single node is restored from a backup.";
+The data disk needs space for a copy of the WAL; SST files are hard-linked. On corruption, the
+command names the file, entry or key and exits with 1. Replace a corrupt member
+(docs/operations/members.md), or restore a single-node cluster from a backup.";
 
 #[derive(Clone, Debug, PartialEq, Eq, Args)]
 #[command(after_help = EXAMPLES)]
 pub(super) struct VerifyArgs {
-    /// The data directory of a member that does not run
+    /// Data directory of a stopped member
     #[arg(long)]
     data_dir: PathBuf,
-    /// Where its log lies, if not inside the data directory
+    /// WAL directory [default: inside the data directory]
     #[arg(long)]
     wal_dir: Option<PathBuf>,
 }
@@ -52,27 +52,25 @@ fn told(verdict: &Verdict) -> String {
     };
     let torn = match &verdict.torn_tail {
         Some(torn) => format!(
-            "\n        its end broke off ({torn}); nobody was told of that write, and the next start \
-             cuts it off"
+            "\n        torn tail ({torn}): that write was never acknowledged, and the next start discards it"
         ),
         None => String::new(),
     };
     let replay = match (verdict.from_the_beginning, verdict.replayed) {
-        (true, _) => "all of the log, into an empty store: the same".to_owned(),
+        (true, _) => "the whole WAL, replayed into an empty store, gives the same state".to_owned(),
         (false, _) if verdict.lacking > 0 => format!(
-            "nothing to replay; the log lacks {} entries that the store has, and gets them from the \
-             other members",
+            "nothing to replay; the WAL lacks {} entries that the store has, which peers will \
+             resend",
             verdict.lacking
         ),
-        (false, 0) => "nothing to replay; the log does not go back to its beginning".to_owned(),
-        (false, count) => format!(
-            "{count} entries that the store lacked; the log does not go back to its beginning"
-        ),
+        (false, 0) => "nothing to replay; the start of the WAL is purged".to_owned(),
+        (false, count) => {
+            format!("{count} unflushed entries replayed; the start of the WAL is purged")
+        }
     };
     format!(
-        "log     {entries} in {} segments: whole{torn}\n\
-         state   revision {}, compacted {}, {} keys, {} changes, {} leases with {} keys: tables agree\n\
-         replay  {replay}\n",
+        "log     {entries} in {} segments: intact{torn}\nstate   revision {}, compacted {}, {} \
+         keys, {} changes, {} leases with {} keys: consistent\nreplay  {replay}\n",
         verdict.segments,
         verdict.revision,
         verdict.compacted,

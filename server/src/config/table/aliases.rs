@@ -8,22 +8,22 @@ use super::{BOOL, DURATION, TEXT, row, uint};
 const UINT: Kind = uint(0, u64::MAX);
 
 const fn alias(name: &'static str, kind: Kind, default: &'static str, of: &'static str) -> Flag {
-    row(name, kind, default, "older name", Support::Alias(of))
+    row(name, kind, default, "deprecated alias", Support::Alias(of))
 }
 
 const fn gate(name: &'static str, default: &'static str, of: &'static str) -> Flag {
-    row(name, BOOL, default, "older form of a feature gate", Support::Gate(of))
+    row(name, BOOL, default, "deprecated form of a feature gate", Support::Gate(of))
 }
 
 /// A detail of the v2 API or its proxy, whatever it says.
 const fn of_v2(name: &'static str, default: &'static str) -> Flag {
-    row(name, TEXT, default, "of the v2 API", NO_V2)
+    row(name, TEXT, default, "v2 API setting", NO_V2)
 }
 
 const NO_V2: Support = Support::Inert("there is no v2 API");
 
 pub(super) const OLDER_NAMES: Section = Section {
-    title: "Older names",
+    title: "Deprecated flags",
     flags: &[
         alias("experimental-corrupt-check-time", DURATION, "0s", "corrupt-check-time"),
         alias("experimental-compact-hash-check-time", DURATION, "1m", "compact-hash-check-time"),
@@ -115,12 +115,12 @@ pub(super) const OLDER_NAMES: Section = Section {
             DURATION,
             "5s",
             "time to wait for the cluster before serving",
-            Support::Inert("clients are served once the member can answer"),
+            Support::Inert("clients are served as soon as the member is ready"),
         ),
         row("enable-v2", BOOL, "false", "serve the v2 API", NO_V2),
         of_v2("v2-deprecation", "not-yet"),
         of_v2("experimental-enable-v2v3", ""),
-        row("proxy", TEXT, "off", "be a proxy of the v2 API", Support::Partly(proxy)),
+        row("proxy", TEXT, "off", "run as a v2 proxy", Support::Partly(proxy)),
         of_v2("proxy-failure-wait", "5000"),
         of_v2("proxy-refresh-interval", "30000"),
         of_v2("proxy-dial-timeout", "1000"),

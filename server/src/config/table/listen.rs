@@ -4,7 +4,7 @@ use super::super::flag::{Section, Support};
 use super::{BOOL, DURATION, LIST, URLS, row, uint, used};
 
 const SILENT_MEMBERS: Support =
-    Support::Inert("a member that is silent for two election timeouts is connected to anew");
+    Support::Inert("an unresponsive peer is reconnected after two election timeouts");
 
 pub(super) const CLIENTS: Section = Section {
     title: "Client connections",
@@ -13,59 +13,69 @@ pub(super) const CLIENTS: Section = Section {
             "listen-client-urls",
             URLS,
             "http://localhost:2379",
-            "where clients are served: http(s)://IP-or-localhost:port, or unix(s)://file; http and https \
-             may share an address",
+            "URLs to listen on for clients: http(s)://IP-or-localhost:port or unix(s)://file; \
+             http and https can share an address",
         ),
         used(
             "advertise-client-urls",
             URLS,
             "http://localhost:2379",
-            "what the member list tells clients; needed with --listen-client-urls",
+            "client URLs to publish in the member list; required with --listen-client-urls",
         ),
         row(
             "listen-client-http-urls",
             URLS,
             "",
-            "where HTTP is served apart from gRPC",
+            "URLs that serve HTTP separately from gRPC",
             Support::Missing(
-                "a listener for HTTP alone is not supported yet: both share \
-                              --listen-client-urls",
+                "a separate HTTP listener is not supported yet: --listen-client-urls serves both \
+                 HTTP and gRPC",
             ),
         ),
         used(
             "max-concurrent-streams",
             uint(1, u32::MAX as u64),
             "4294967295",
-            "open calls that one client connection may have",
+            "maximum number of concurrent streams per client connection",
         ),
         row(
             "grpc-keepalive-min-time",
             DURATION,
             "5s",
-            "clients that ping more often than this are disconnected",
-            Support::Inert("pings are answered, however often they come"),
+            "minimum interval between a client's pings",
+            Support::Inert("pings are not rate limited"),
         ),
         used(
             "grpc-keepalive-interval",
             DURATION,
             "2h",
-            "silence after which a client is pinged; 0: never",
+            "idle time before the server pings a client; 0 disables pings",
         ),
         used(
             "grpc-keepalive-timeout",
             DURATION,
             "20s",
-            "time a client has for the answer to a ping; 0: it is never pinged",
+            "time to wait for a ping response before closing the connection; 0 disables pings",
         ),
-        used("socket-reuse-port", BOOL, "false", "let several processes listen on one port"),
-        used("socket-reuse-address", BOOL, "false", "listen on a port in TIME_WAIT"),
+        used(
+            "socket-reuse-port",
+            BOOL,
+            "false",
+            "set SO_REUSEPORT, so that several processes can listen on one port",
+        ),
+        used(
+            "socket-reuse-address",
+            BOOL,
+            "false",
+            "set SO_REUSEADDR, to listen on a port in TIME_WAIT",
+        ),
         used("enable-grpc-gateway", BOOL, "true", "serve the JSON gateway under /v3/"),
-        used("cors", LIST, "*", "origins whose pages may call the HTTP API; *: all"),
+        used("cors", LIST, "*", "origins allowed to call the HTTP API (CORS); * allows all"),
         used(
             "host-whitelist",
             LIST,
             "*",
-            "Host names that HTTP requests without TLS may use; *: all",
+            "Host header values allowed in HTTP requests without TLS; * allows all",
         ),
     ],
 };
@@ -73,15 +83,27 @@ pub(super) const CLIENTS: Section = Section {
 pub(super) const PEERS: Section = Section {
     title: "Peer connections",
     flags: &[
-        used("listen-peer-urls", URLS, "http://localhost:2380", "where other members are served"),
+        used("listen-peer-urls", URLS, "http://localhost:2380", "URLs to listen on for peers"),
         used(
             "initial-advertise-peer-urls",
             URLS,
             "http://localhost:2380",
-            "what other members are told at the founding",
+            "peer URLs to publish when this member bootstraps or joins a cluster",
         ),
-        row("raft-read-timeout", DURATION, "5s", "silence that ends a connection", SILENT_MEMBERS),
-        row("raft-write-timeout", DURATION, "5s", "stuck write that ends one", SILENT_MEMBERS),
+        row(
+            "raft-read-timeout",
+            DURATION,
+            "5s",
+            "read timeout of peer connections",
+            SILENT_MEMBERS,
+        ),
+        row(
+            "raft-write-timeout",
+            DURATION,
+            "5s",
+            "write timeout of peer connections",
+            SILENT_MEMBERS,
+        ),
     ],
 };
 
@@ -90,5 +112,5 @@ pub(super) const LISTEN_METRICS: super::Flag = used(
     "listen-metrics-urls",
     URLS,
     "",
-    "where /metrics, /health, /livez and /readyz are served besides the client URLs",
+    "additional URLs that serve /metrics, /health, /livez and /readyz",
 );

@@ -13,7 +13,7 @@ pub(super) fn path(value: &Value) -> Option<String> {
 pub(super) fn proxy(value: &Value) -> Option<String> {
     let Value::Text(text) = value else { return None };
     let is_asked = matches!(text.as_str(), "on" | "readonly");
-    is_asked.then(|| "the proxies of etcd are not supported".to_owned())
+    is_asked.then(|| "etcd's proxies are not supported".to_owned())
 }
 
 /// Kinds of tokens and their options. Files are read at the start.
@@ -25,9 +25,10 @@ pub(super) fn auth_token(value: &Value) -> Option<String> {
 /// Journald is not written to directly.
 pub(super) fn log_outputs(value: &Value) -> Option<String> {
     let Value::List(outputs) = value else { return None };
-    outputs.iter().find(|output| output.starts_with("systemd/")).map(|output| {
-        format!("{output} is not supported yet: write to stderr, which journald keeps as well")
-    })
+    outputs
+        .iter()
+        .find(|output| output.starts_with("systemd/"))
+        .map(|output| format!("{output} is not supported yet: use stderr, which journald captures"))
 }
 
 /// Suites that the TLS library has.

@@ -8,18 +8,19 @@ fn what_is_not_supported_is_refused_by_name() {
     for (arg, why) in [
         (
             "--discovery-endpoints=http://x:1",
-            "discovery of other members is not supported yet: name them in --initial-cluster",
+            "discovery of other members is not supported yet: list them in --initial-cluster",
         ),
         (
             "--discovery-srv=example.org",
-            "discovery of other members is not supported yet: name them in --initial-cluster",
+            "discovery of other members is not supported yet: list them in --initial-cluster",
         ),
         ("--enable-log-rotation", "log rotation is not supported yet"),
-        ("--proxy=on", "the proxies of etcd are not supported"),
+        ("--proxy=on", "etcd's proxies are not supported"),
         ("--enable-distributed-tracing", "distributed tracing is not supported yet"),
         (
             "--listen-client-http-urls=http://127.0.0.1:9",
-            "a listener for HTTP alone is not supported yet: both share --listen-client-urls",
+            "a separate HTTP listener is not supported yet: --listen-client-urls serves both HTTP \
+             and gRPC",
         ),
         (
             "--auth-token=jwt,priv-key=a,sign-method=ES512",
@@ -27,7 +28,7 @@ fn what_is_not_supported_is_refused_by_name() {
         ),
         (
             "--log-outputs=systemd/journal",
-            "systemd/journal is not supported yet: write to stderr, which journald keeps as well",
+            "systemd/journal is not supported yet: use stderr, which journald captures",
         ),
     ] {
         let flag = arg.split('=').next().unwrap();
@@ -48,7 +49,7 @@ fn each_mistake_in_a_kind_of_tokens_is_told_with_what_to_do() {
         ("other", format!("{kinds}\"other\"")),
         ("", format!("{kinds}\"\"")),
         ("JWT", format!("{kinds}\"JWT\"")),
-        ("simple,ttl=5m", "simple has no options: leave out \"ttl=5m\"".to_owned()),
+        ("simple,ttl=5m", "simple takes no options: remove \"ttl=5m\"".to_owned()),
         ("jwt", format!("needs sign-method, one of {methods}")),
         (
             "jwt,priv-key=a,sign-method=rs256",
@@ -56,20 +57,20 @@ fn each_mistake_in_a_kind_of_tokens_is_told_with_what_to_do() {
         ),
         (
             "jwt,priv-key=a,sign-method=none",
-            "sign-method none would take anybody's word: use a key".to_owned(),
+            "sign-method none would accept forged tokens: use a signing key".to_owned(),
         ),
         (
             "jwt,sign-method=RS256",
-            "needs priv-key to sign tokens with RS256, or pub-key to only check them".to_owned(),
+            "needs priv-key to sign RS256 tokens, or pub-key to only verify them".to_owned(),
         ),
         (
             "jwt,sign-method=HS512,pub-key=a",
-            "needs priv-key, a file whose content is the secret of HS512".to_owned(),
+            "needs priv-key, a file that contains the HS512 secret".to_owned(),
         ),
         (
             "jwt,sign-method=none,ttl=0s",
-            "sign-method none would take anybody's word: use a key; ttl must be at least 1s; got \
-             \"0s\""
+            "sign-method none would accept forged tokens: use a signing key; ttl must be at least \
+             1s; got \"0s\""
                 .to_owned(),
         ),
         (
@@ -78,9 +79,9 @@ fn each_mistake_in_a_kind_of_tokens_is_told_with_what_to_do() {
         ),
         (
             "jwt,sign-method=ES256,priv-key=a,priv-key=b,key=c,ttl,pub-key=",
-            "priv-key is given twice: remove one; unknown option \"key\": there are pub-key, \
-             priv-key, sign-method and ttl; an option is written name=value; got \"ttl\"; an \
-             option is written name=value; got \"pub-key=\""
+            "priv-key is given twice: remove one; unknown option \"key\": valid options are \
+             pub-key, priv-key, sign-method and ttl; options have the form name=value; got \
+             \"ttl\"; options have the form name=value; got \"pub-key=\""
                 .to_owned(),
         ),
         ("jwt,priv-key=a\0,sign-method=RS256", "a path must not contain a zero byte".to_owned()),
@@ -98,44 +99,47 @@ fn what_has_no_effect_is_noted() {
     for (arg, note) in [
         (
             "--backend-bbolt-freelist-type=array",
-            "--backend-bbolt-freelist-type has no effect: there is no bbolt file here",
+            "--backend-bbolt-freelist-type has no effect: Keelson does not use bbolt",
         ),
         (
             "--backend-batch-interval=5ms",
-            "--backend-batch-interval has no effect: there is no bbolt file here",
+            "--backend-batch-interval has no effect: Keelson does not use bbolt",
         ),
         (
             "--max-wals=9",
-            "--max-wals has no effect: log files go as soon as the store has flushed what they hold",
+            "--max-wals has no effect: WAL segments are removed when the store and followers no \
+             longer need them",
         ),
         (
             "--unsafe-no-fsync",
-            "--unsafe-no-fsync has no effect: what is acknowledged is always on disk first",
+            "--unsafe-no-fsync has no effect: writes are always synced before they are \
+             acknowledged",
         ),
         (
             "--snapshot-count=100000",
-            "--snapshot-count has no effect: the store is flushed by what it holds, and snapshots are \
-             made when needed",
+            "--snapshot-count has no effect: the store flushes by size, and snapshots are created \
+             on demand",
         ),
         (
             "--initial-election-tick-advance=false",
-            "--initial-election-tick-advance has no effect: the first election comes no sooner than \
-             others",
+            "--initial-election-tick-advance has no effect: the first election uses the normal \
+             timeout",
         ),
         ("--enable-pprof", "--enable-pprof has no effect: there is no Go runtime to profile"),
         ("--enable-v2", "--enable-v2 has no effect: there is no v2 API"),
         (
             "--grpc-keepalive-min-time=1s",
-            "--grpc-keepalive-min-time has no effect: pings are answered, however often they come",
+            "--grpc-keepalive-min-time has no effect: pings are not rate limited",
         ),
         (
             "--raft-read-timeout=9s",
-            "--raft-read-timeout has no effect: a member that is silent for two election timeouts \
-             is connected to anew",
+            "--raft-read-timeout has no effect: an unresponsive peer is reconnected after two \
+             election timeouts",
         ),
         (
             "--feature-gates=InitialCorruptCheck=true",
-            "feature gate InitialCorruptCheck=true has no effect: a member is always compared with others when it starts",
+            "feature gate InitialCorruptCheck=true has no effect: data is always compared with \
+             peers at startup",
         ),
     ] {
         let loaded = load_all(&[arg], &[]).unwrap();
@@ -149,10 +153,11 @@ fn what_has_no_effect_is_noted() {
     assert_eq!(
         old.unwrap().notes,
         [
-            "--experimental-initial-corrupt-check is an older name of --feature-gates",
-            "--experimental-memory-mlock is an older name of --memory-mlock",
-            "--memory-mlock has no effect: there is no bbolt file here",
-            "feature gate InitialCorruptCheck=true has no effect: a member is always compared with others when it starts",
+            "--experimental-initial-corrupt-check is a deprecated alias of --feature-gates",
+            "--experimental-memory-mlock is a deprecated alias of --memory-mlock",
+            "--memory-mlock has no effect: Keelson does not use bbolt",
+            "feature gate InitialCorruptCheck=true has no effect: data is always compared with \
+             peers at startup",
         ]
     );
 }
@@ -201,7 +206,8 @@ fn all_mistakes_are_found_at_once() {
             "--election-timeout: must be at most 50000ms; got 60000ms",
             "--keelson-wal-segment-bytes: must be at least 2 times --max-request-bytes, 3145728; got 1048576",
             "--watch-progress-notify-interval: must be more than zero",
-            "--listen-client-urls: needs --advertise-client-urls too, so that clients are told how to reach it",
+            "--listen-client-urls: needs --advertise-client-urls too, the URLs at which clients \
+             reach this member",
         ]
     );
 }
@@ -234,19 +240,19 @@ fn rules_between_settings() {
         (&["--advertise-client-urls="], "--advertise-client-urls: must name at least one URL"),
         (
             &["--listen-metrics-urls=http://127.0.0.1:2379"],
-            "--listen-metrics-urls: 127.0.0.1:2379 is listened on twice",
+            "--listen-metrics-urls: 127.0.0.1:2379 is used by two listeners",
         ),
         (
             &["--listen-metrics-urls=http://0.0.0.0:9,http://[::]:9"],
-            "--listen-metrics-urls: [::]:9 is listened on twice",
+            "--listen-metrics-urls: [::]:9 is used by two listeners",
         ),
         (
             &["--listen-metrics-urls=unix://s", "--listen-peer-urls=unix://s"],
-            "--listen-metrics-urls: s is listened on twice",
+            "--listen-metrics-urls: s is used by two listeners",
         ),
         (
             &["--listen-metrics-urls=unix://s,unixs://s"],
-            "--listen-metrics-urls: s is listened on twice",
+            "--listen-metrics-urls: s is used by two listeners",
         ),
         (&["--log-outputs=,"], "--log-outputs: must name at least one output"),
         (
@@ -255,7 +261,8 @@ fn rules_between_settings() {
         ),
         (
             &["--max-learners=2", "--experimental-max-learners=3"],
-            "--experimental-max-learners: is an older name of --max-learners, which is given too: remove it",
+            "--experimental-max-learners: is a deprecated alias of --max-learners, which is also \
+             set: remove one",
         ),
         (
             &["--auto-compaction-retention=x"],

@@ -47,15 +47,15 @@ fn tls_that_cannot_work_is_refused() {
         ),
         (
             &["--client-cert-auth"],
-            "--client-cert-auth: needs --trusted-ca-file, or no certificate is checked".to_owned(),
+            "--client-cert-auth: needs --trusted-ca-file to verify certificates".to_owned(),
         ),
         (
             &["--client-crl-file=/c"],
-            "--client-crl-file: needs --trusted-ca-file, or no certificate is checked".to_owned(),
+            "--client-crl-file: needs --trusted-ca-file to verify certificates".to_owned(),
         ),
         (
             &["--peer-cert-allowed-cn=a", "--peer-auto-tls"],
-            "--peer-cert-allowed-cn: needs --peer-trusted-ca-file, or no certificate is checked"
+            "--peer-cert-allowed-cn: needs --peer-trusted-ca-file to verify certificates"
                 .to_owned(),
         ),
         (
@@ -64,7 +64,7 @@ fn tls_that_cannot_work_is_refused() {
                 "--peer-cert-allowed-hostname=b",
                 "--peer-trusted-ca-file=c",
             ],
-            "--peer-cert-allowed-cn: excludes --peer-cert-allowed-hostname: give one of them"
+            "--peer-cert-allowed-cn: conflicts with --peer-cert-allowed-hostname: set only one"
                 .to_owned(),
         ),
         (
@@ -81,8 +81,8 @@ fn tls_that_cannot_work_is_refused() {
         ),
         (
             &["--initial-cluster=default=http://localhost:2380,b=https://127.0.0.1:9"],
-            "--initial-cluster: https://127.0.0.1:9 needs --peer-trusted-ca-file, the authorities \
-             that other members' certificates are checked against, or --peer-auto-tls"
+            "--initial-cluster: https://127.0.0.1:9 needs --peer-trusted-ca-file to verify peers, \
+             or --peer-auto-tls"
                 .to_owned(),
         ),
         (
@@ -91,29 +91,27 @@ fn tls_that_cannot_work_is_refused() {
         ),
         (
             &["--tls-min-version=TLS1.3", &format!("--cipher-suites={}", OFFERED_CIPHER_SUITES[0])],
-            "--cipher-suites: has no meaning for TLS 1.3, which --tls-min-version demands: leave \
-             it out"
-                .to_owned(),
+            "--cipher-suites: does not apply to TLS 1.3, which --tls-min-version requires: remove \
+             it"
+            .to_owned(),
         ),
         (
             &["--cipher-suites=TLS_RSA_WITH_AES_128_CBC_SHA"],
             format!(
-                "--cipher-suites: TLS_RSA_WITH_AES_128_CBC_SHA is not offered, as it has no \
-                 forward secrecy or is in CBC mode: leave it out; there are {suites}"
+                "--cipher-suites: TLS_RSA_WITH_AES_128_CBC_SHA is not supported, because it has \
+                 no forward secrecy or uses CBC mode: remove it; supported suites are {suites}"
             ),
         ),
         (
             &["--cipher-suites=TLS_ECDHE_RSA_WITH_RC4_128_SHA"],
             format!(
-                "--cipher-suites: TLS_ECDHE_RSA_WITH_RC4_128_SHA is broken and not offered: leave \
-                 it out; there are {suites}"
+                "--cipher-suites: TLS_ECDHE_RSA_WITH_RC4_128_SHA is insecure and not supported: \
+                 remove it; supported suites are {suites}"
             ),
         ),
         (
             &["--cipher-suites=AES"],
-            format!(
-                "--cipher-suites: \"AES\" is no cipher suite that is known here; there are {suites}"
-            ),
+            format!("--cipher-suites: unknown cipher suite \"AES\"; supported suites are {suites}"),
         ),
         (&["--key-file=a\0b"], "--key-file: a path must not contain a zero byte".to_owned()),
     ] {

@@ -46,7 +46,7 @@ pub enum LogError {
     #[error("cannot start a log thread")]
     Thread(#[source] io::Error),
     /// A process has one log.
-    #[error("logging was started before")]
+    #[error("logging is already initialized")]
     Twice,
 }
 
@@ -147,7 +147,7 @@ impl Log {
         let log = self.clone();
         std::panic::set_hook(Box::new(move |info| {
             let place = info.location().map(ToString::to_string).unwrap_or_default();
-            let reason = info.payload_as_str().unwrap_or("a value that is no text");
+            let reason = info.payload_as_str().unwrap_or("unprintable value");
             let thread = std::thread::current().name().unwrap_or("unnamed").to_owned();
             let trace = std::backtrace::Backtrace::capture();
             tracing::error!(place, reason, thread, backtrace = %trace, "panic");

@@ -77,7 +77,7 @@ impl Metrics {
             watch: WatchMetrics::new(&families),
             rpc: RpcMetrics::new(&families, extensive),
             log_lines_dropped: families
-                .counter("keelson_log_lines_dropped_total", "log lines that found no room"),
+                .counter("keelson_log_lines_dropped_total", "log lines dropped because the queue was full"),
             uncompared: families.counter(
                 "keelson_integrity_inconclusive_comparisons_total",
                 "digest or hash comparisons with a peer that gave no result",

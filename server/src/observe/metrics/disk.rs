@@ -30,36 +30,36 @@ impl DiskMetrics {
         DiskMetrics {
             wal_fsync_seconds: f.histogram(
                 "etcd_disk_wal_fsync_duration_seconds",
-                "time of one sync of the log",
+                "duration of a WAL sync",
                 doubling(0.001, 14),
             ),
             wal_write_seconds: f.histogram(
                 "etcd_disk_wal_write_duration_seconds",
-                "time of one write to the log",
+                "duration of a WAL write",
                 doubling(0.001, 14),
             ),
-            wal_write_bytes: f.gauge("etcd_disk_wal_write_bytes_total", "bytes written to the log"),
+            wal_write_bytes: f.gauge("etcd_disk_wal_write_bytes_total", "bytes written to the WAL"),
             backend_commit_seconds: f.histogram(
                 "etcd_disk_backend_commit_duration_seconds",
-                "time of one write batch of the store",
+                "duration of a store write batch",
                 doubling(0.001, 14),
             ),
             backend_write_seconds: f.histogram(
                 "etcd_debugging_disk_backend_commit_write_duration_seconds",
-                "time of one write batch of the store",
+                "duration of a store write batch",
                 doubling(0.001, 14),
             ),
             backend_defrag_seconds: f.histogram(
                 "etcd_disk_backend_defrag_duration_seconds",
-                "time of one defragmentation",
+                "duration of a defragmentation",
                 doubling(0.1, 13),
             ),
             backend_snapshot_seconds: f.histogram(
                 "etcd_disk_backend_snapshot_duration_seconds",
-                "time of one snapshot",
+                "duration of a backup snapshot",
                 doubling(0.01, 17),
             ),
-            defrag_inflight: f.gauge("etcd_disk_defrag_inflight", "defragmentations that run"),
+            defrag_inflight: f.gauge("etcd_disk_defrag_inflight", "defragmentations in progress"),
         }
     }
 }

@@ -22,7 +22,7 @@ pub(super) struct IdleMetrics {
 impl IdleMetrics {
     pub(super) fn new(f: &Families<'_>) -> IdleMetrics {
         let seconds = |name: &str| {
-            f.histogram(name, "always 0: there is no such thing here", doubling(0.001, 14))
+            f.histogram(name, "always 0: kept for etcd compatibility", doubling(0.001, 14))
         };
         let actions = |name: &str, actions: &[&str]| {
             let made = f.counters(

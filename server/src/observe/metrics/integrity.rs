@@ -28,26 +28,26 @@ impl IntegrityMetrics {
         Self {
             quarantined: f.gauge(
                 "keelson_integrity_quarantined",
-                "1 while this member's data cannot be relied on and it answers no clients",
+                "1 while this member is quarantined and rejects client requests",
             ),
             findings: f.counters(
                 "keelson_integrity_findings_total",
-                "damage and divergence that was found",
+                "corruption and divergence findings",
                 &["kind"],
             ),
-            heals: f.counter("keelson_integrity_heals_total", "times that the store was put right"),
+            heals: f.counter("keelson_integrity_heals_total", "completed store repairs"),
             scrubbed_bytes: f.counter(
                 "keelson_integrity_scrubbed_bytes_total",
-                "bytes of files that were read again and compared with what was written",
+                "bytes verified by the scrubber",
             ),
-            passes: f.counter("keelson_integrity_passes_total", "passes over all files"),
+            passes: f.counter("keelson_integrity_passes_total", "completed scrubber passes"),
             last_pass: f.gauge(
                 "keelson_integrity_last_pass_timestamp_seconds",
-                "when the last pass over all files ended",
+                "end of the last scrubber pass, in Unix seconds",
             ),
             comparisons: f.counters(
                 "keelson_integrity_comparisons_total",
-                "comparisons with other members that could be made",
+                "completed digest or hash comparisons with peers",
                 &["of"],
             ),
         }

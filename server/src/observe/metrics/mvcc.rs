@@ -106,7 +106,7 @@ impl MvccMetrics {
             ),
             compaction_total_ms: f.histogram(
                 &debugging("db_compaction_total_duration_milliseconds"),
-                "whole compactions",
+                "total duration of a compaction",
                 doubling(100.0, 14),
             ),
             events: f.counter(&debugging("events_total"), "events sent to watchers"),
@@ -120,10 +120,10 @@ impl MvccMetrics {
             leases_revoked: f.counter(&lease("revoked_total"), "leases revoked"),
             leases_renewed: f.counter(&lease("renewed_total"), "keep-alives"),
             leases_expired: f
-                .counter("etcd_debugging_server_lease_expired_total", "leases that ran out"),
+                .counter("etcd_debugging_server_lease_expired_total", "leases expired"),
             lease_ttl_seconds: f.histogram(
                 &lease("ttl_total"),
-                "granted times to live in seconds",
+                "granted lease TTLs, in seconds",
                 doubling(1.0, 24),
             ),
         }

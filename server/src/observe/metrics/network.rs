@@ -107,11 +107,7 @@ impl SnapshotMetrics {
                 &["To"],
             ),
             sent: f.counters(&network("send_success"), "snapshots sent", &["To"]),
-            send_failures: f.counters(
-                &network("send_failures"),
-                "snapshots that were not sent",
-                &["To"],
-            ),
+            send_failures: f.counters(&network("send_failures"), "failed snapshot sends", &["To"]),
             send_seconds: f.histograms(
                 &network("send_total_duration_seconds"),
                 "time to send a snapshot",
@@ -126,7 +122,7 @@ impl SnapshotMetrics {
             received: f.counters(&network("receive_success"), "snapshots received", &["From"]),
             receive_failures: f.counters(
                 &network("receive_failures"),
-                "snapshots that were not received",
+                "failed snapshot receives",
                 &["From"],
             ),
             receive_seconds: f.histograms(
@@ -147,7 +143,7 @@ impl SnapshotMetrics {
             ),
             fsync_seconds: f.histogram(
                 "etcd_snap_fsync_duration_seconds",
-                "time to note durably which store counts",
+                "time to sync the pointer to the current store",
                 doubling(0.001, 14),
             ),
         }
@@ -162,7 +158,7 @@ impl NetworkMetrics {
         let peer = |name: &str| format!("etcd_network_peer_{name}");
         let stream_failures = f.counters(
             "etcd_network_server_stream_failures_total",
-            "streams of clients that failed",
+            "failed client streams",
             &["Type", "API"],
         );
         for api in STREAMS {
@@ -200,18 +196,18 @@ impl NetworkMetrics {
                 ),
                 received_failures: f.counters(
                     &peer("received_failures_total"),
-                    "messages of members that were not taken",
+                    "rejected peer messages",
                     &["From"],
                 ),
                 sent_bytes: f.counters(&peer("sent_bytes_total"), "bytes sent to members", &["To"]),
                 sent_failures: f.counters(
                     &peer("sent_failures_total"),
-                    "messages to members without an answer",
+                    "peer messages that got no response",
                     &["To"],
                 ),
                 round_trip: f.histograms(
                     &peer("round_trip_time_seconds"),
-                    "time from a heartbeat to its answer",
+                    "heartbeat round-trip time",
                     doubling(0.0001, 16),
                     &["To"],
                 ),

@@ -39,35 +39,34 @@ impl OwnMetrics {
                 "open connections of clients, by runtime",
                 &["runtime"],
             ),
-            queued_commands: f.gauge("keelson_queue_commands", "commands that wait for an outcome"),
-            queued_bytes: f.gauge("keelson_queue_bytes", "bytes of commands that wait"),
-            watch_held_bytes: f
-                .gauge("keelson_watch_held_bytes", "bytes that wait for clients that watch"),
+            queued_commands: f.gauge("keelson_queue_commands", "pending commands"),
+            queued_bytes: f.gauge("keelson_queue_bytes", "bytes of pending commands"),
+            watch_held_bytes: f.gauge("keelson_watch_held_bytes", "bytes buffered for watchers"),
             compaction_debt: f.gauge(
                 "keelson_compaction_debt_revisions",
                 "revisions that are compacted and not removed yet",
             ),
             quota_used_bytes: f.gauge(
                 "keelson_quota_used_bytes",
-                "bytes of living keys or readable history, which count against the quota",
+                "bytes of live keys or uncompacted history that count toward the quota",
             ),
             disk_free_bytes: f.gauge(
                 "keelson_disk_free_bytes",
-                "bytes that the disk has left, of data or log, whichever has less",
+                "free bytes on the data disk or the WAL disk, whichever has fewer",
             ),
-            leases: f.gauge("keelson_leases", "leases, where this member leads"),
+            leases: f.gauge("keelson_leases", "active leases; reported by the leader"),
             far_behind: f.gauge(
                 "keelson_far_behind",
-                "1 while this member lacks so much that it refuses writes and linearizable reads",
+                "1 while this member lags so far that it rejects writes and linearizable reads",
             ),
             lag: f.gauges(
                 "keelson_peer_lag_entries",
-                "entries that a member has not confirmed, where this one leads",
+                "entries not yet acknowledged by a follower; reported by the leader",
                 &["To"],
             ),
             certificates: f.gauges(
                 "keelson_tls_certificate_not_after_seconds",
-                "end of the certificate in use, in Unix seconds",
+                "expiry of the certificate in use, in Unix seconds",
                 &["side"],
             ),
         }

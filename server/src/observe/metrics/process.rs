@@ -43,9 +43,10 @@ impl ProcessMetrics {
                 .seconds_counter("process_cpu_seconds_total", "processor time, user and system"),
             open_fds: f.gauge("process_open_fds", "open file descriptors"),
             max_fds: f.gauge("process_max_fds", "limit of open file descriptors"),
-            resident_bytes: f.gauge("process_resident_memory_bytes", "memory in use"),
-            virtual_bytes: f.gauge("process_virtual_memory_bytes", "address space in use"),
-            start_seconds: f.real_gauge("process_start_time_seconds", "start, in Unix seconds"),
+            resident_bytes: f.gauge("process_resident_memory_bytes", "resident memory, in bytes"),
+            virtual_bytes: f.gauge("process_virtual_memory_bytes", "virtual memory, in bytes"),
+            start_seconds: f
+                .real_gauge("process_start_time_seconds", "process start time, in Unix seconds"),
             threads: f.gauge("process_threads", "threads"),
             os_fd_used: f.gauge("os_fd_used", "open file descriptors"),
             os_fd_limit: f.gauge("os_fd_limit", "limit of open file descriptors"),

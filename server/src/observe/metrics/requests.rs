@@ -126,7 +126,7 @@ impl RequestMetrics {
             slow: f.counter("keelson_slow_requests_total", "requests that took too long"),
             slow_unlogged: f.counter(
                 "keelson_slow_requests_unlogged_total",
-                "requests that took too long and that no log line tells of",
+                "slow requests omitted from the log by its rate limit",
             ),
             synced_nanos: AtomicU64::new(0),
         }

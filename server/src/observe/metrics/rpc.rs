@@ -103,18 +103,13 @@ impl RpcMetrics {
     pub(super) fn new(f: &Families<'_>, extensive: bool) -> RpcMetrics {
         let labels = ["grpc_type", "grpc_service", "grpc_method"];
         let with_code = ["grpc_type", "grpc_service", "grpc_method", "grpc_code"];
-        let started = f.counters("grpc_server_started_total", "calls that came in", &labels);
-        let handled = f.counters("grpc_server_handled_total", "calls that ended", &with_code);
+        let started = f.counters("grpc_server_started_total", "RPCs started", &labels);
+        let handled = f.counters("grpc_server_handled_total", "RPCs completed", &with_code);
         let received =
             f.counters("grpc_server_msg_received_total", "messages received in calls", &labels);
         let sent = f.counters("grpc_server_msg_sent_total", "messages sent in calls", &labels);
-        let seconds = extensive.then(|| {
-            f.usual_histograms(
-                "grpc_server_handling_seconds",
-                "time from a call's start to its end",
-                &labels,
-            )
-        });
+        let seconds = extensive
+            .then(|| f.usual_histograms("grpc_server_handling_seconds", "RPC duration", &labels));
         let make = |def: &RpcDef| {
             let values = [def.kind.label(), def.service, def.method];
             Rpc {

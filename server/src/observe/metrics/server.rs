@@ -91,8 +91,9 @@ impl ServerMetrics {
         ServerMetrics {
             has_leader: f.gauge("etcd_server_has_leader", "1 while a leader is known"),
             is_leader: f.gauge("etcd_server_is_leader", "1 while this member leads"),
-            is_learner: f.gauge("etcd_server_is_learner", "1 while this member has no vote"),
-            leader_changes_seen: f.counter("etcd_server_leader_changes_seen_total", "leaders seen"),
+            is_learner: f.gauge("etcd_server_is_learner", "1 while this member is a learner"),
+            leader_changes_seen: f
+                .counter("etcd_server_leader_changes_seen_total", "leader changes seen"),
             heartbeat_send_failures: f.counter(
                 "etcd_server_heartbeat_send_failures_total",
                 "heartbeats that were not sent in time",
@@ -103,8 +104,7 @@ impl ServerMetrics {
             ),
             proposals_applied: f
                 .gauge("etcd_server_proposals_applied_total", "index of the last applied entry"),
-            proposals_pending: f
-                .gauge("etcd_server_proposals_pending", "proposals waiting for an answer"),
+            proposals_pending: f.gauge("etcd_server_proposals_pending", "pending proposals"),
             proposals_failed: f
                 .counter("etcd_server_proposals_failed_total", "proposals that failed"),
             health_success: f.counter("etcd_server_health_success", "health checks that succeeded"),
@@ -122,12 +122,12 @@ impl ServerMetrics {
                 .counter("etcd_server_learner_promote_successes", "learners that were promoted"),
             snapshots_applying: f.gauge(
                 "etcd_server_snapshot_apply_in_progress_total",
-                "1 while a snapshot takes the place of the store",
+                "1 while a snapshot is being installed",
             ),
             auth_revision: f.gauge("etcd_debugging_auth_revision", "revision of users and roles"),
             alarms: f.gauges(
                 "etcd_debugging_server_alarms",
-                "standing alarms, by member and kind",
+                "active alarms, by member and type",
                 &["server_id", "alarm_type"],
             ),
             learner_promotion_failures: f.counters(

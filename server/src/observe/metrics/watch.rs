@@ -24,10 +24,19 @@ impl WatchMetrics {
             f.histogram(&name, help, doubling(0.001, 14))
         };
         WatchMetrics {
-            control_seconds: made("control_stream_duration", "time to answer one request"),
-            progress_seconds: made("progress_duration", "time of one round of progress"),
-            slice_seconds: made("watch_stream_duration", "time to hand out one slice of events"),
-            event_seconds: made("watch_stream_duration_per_event", "the same, for each event"),
+            control_seconds: made(
+                "control_stream_duration",
+                "time to handle a watch control request",
+            ),
+            progress_seconds: made(
+                "progress_duration",
+                "time to send a round of progress notifications",
+            ),
+            slice_seconds: made("watch_stream_duration", "time to send a batch of events"),
+            event_seconds: made(
+                "watch_stream_duration_per_event",
+                "time to send a batch of events, per event",
+            ),
         }
     }
 }

@@ -250,7 +250,7 @@ async fn a_copy_that_finds_no_room_leaves_nothing() {
         let copy =
             Fetch { transport: &*transport, from: leader.id, bytes_per_second: 1 << 30, to_spare };
         let refused = fetch(copy, &healing).await.unwrap_err();
-        assert!(refused.to_string().contains("can be spared: make room for"), "{refused}");
+        assert!(refused.to_string().contains("are available: free"), "{refused}");
         assert_eq!(refused.kind(), io::ErrorKind::StorageFull);
         assert!(!healing.exists());
     }
@@ -321,7 +321,7 @@ async fn a_copy_from_before_the_log_is_refused() {
     }
     find(victim);
     let refused = take_copy(victim).await.unwrap_err();
-    assert!(refused.to_string().contains("the log begins"), "{refused}");
+    assert!(refused.to_string().contains("the WAL starts at"), "{refused}");
     assert!(victim.raft.integrity().is_quarantined());
     heal(victim).await;
     until("it has all", || data(victim) == data(leader)).await;

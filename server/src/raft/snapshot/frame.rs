@@ -101,7 +101,7 @@ impl Sent {
     }
 
     pub(super) fn decode(mut bytes: Bytes) -> Decoded<Self> {
-        let what = "part of a snapshot";
+        let what = "snapshot frame";
         let bytes = &mut bytes;
         match u8(bytes, what)? {
             HELLO => {
@@ -166,7 +166,7 @@ impl Answered {
     }
 
     pub(super) fn decode(mut bytes: Bytes) -> Decoded<Self> {
-        let what = "answer to a snapshot";
+        let what = "snapshot response";
         let bytes = &mut bytes;
         let answered = match u8(bytes, what)? {
             READY => Self::Ready,

@@ -72,7 +72,7 @@ fn unable(text: impl std::fmt::Display) -> Refused {
 }
 
 fn cut_off() -> Refused {
-    unable("the transfer was cut off")
+    unable("the transfer was interrupted")
 }
 
 /// A snapshot takes no room that log and store need next: the alarm that comes of that would stop all
@@ -82,8 +82,8 @@ fn check_room(bytes: u64, to_spare: u64) -> io::Result<()> {
         return Ok(());
     }
     Err(io::Error::other(format!(
-        "a snapshot takes {bytes} bytes more on this member's disk, and {to_spare} can be spared: \
-         make room"
+        "the snapshot needs {bytes} more bytes of disk space, but {to_spare} are available: free \
+         some space"
     )))
 }
 
@@ -114,7 +114,7 @@ impl Incoming {
         tokio::spawn(async move {
             let transfer = Transfer { incoming: &self, raft, from, answers: &answers };
             if let Err(refused) = transfer.counted(&mut requests).await {
-                tracing::warn!(%from, why = refused.text, "a snapshot did not arrive");
+                tracing::warn!(%from, why = refused.text, "snapshot transfer failed");
                 // The leader may have gone; then nobody wants to know.
                 let _told: bool = answers.send(Err(refused)).await.is_ok();
             }
@@ -151,7 +151,7 @@ impl Transfer<'_> {
     async fn run(&self, requests: &mut Requests) -> Result<(), Refused> {
         let vote = match next(requests).await? {
             Sent::Hello(vote) => vote,
-            Sent::Offer(_) | Sent::Piece(_) => return Err(malformed("no greeting")),
+            Sent::Offer(_) | Sent::Piece(_) => return Err(malformed("expected a handshake frame")),
         };
         let known = self.raft.with_raft_state(|state| *state.vote_ref()).await.map_err(unable)?;
         if known > vote {
@@ -170,7 +170,7 @@ impl Transfer<'_> {
         tokio::select! {
             received = self.receive(requests, number, vote) => received,
             _ = newest.changed() => {
-                tracing::info!(%from, "a snapshot gives way to a newer one");
+                tracing::info!(%from, "cancelling a snapshot transfer in favor of a newer one");
                 Ok(())
             }
         }
@@ -185,7 +185,7 @@ impl Transfer<'_> {
         self.answer(&Answered::Ready).await?;
         let offer = match next(requests).await? {
             Sent::Offer(offer) => offer,
-            Sent::Hello(_) | Sent::Piece(_) => return Err(malformed("no offer")),
+            Sent::Hello(_) | Sent::Piece(_) => return Err(malformed("expected an offer frame")),
         };
         let began = Instant::now();
         let left = AtomicU64::new(self.begin(number, offer).await?);
@@ -210,7 +210,7 @@ impl Transfer<'_> {
         while left.load(Ordering::Relaxed) > 0 {
             let piece = match next(requests).await? {
                 Sent::Piece(piece) => piece,
-                Sent::Hello(_) | Sent::Offer(_) => return Err(malformed("no piece")),
+                Sent::Hello(_) | Sent::Offer(_) => return Err(malformed("expected a data frame")),
             };
             let to_spare = Arc::clone(&self.incoming.to_spare);
             let written = self.write(number, move |partial| {
@@ -235,7 +235,7 @@ impl Transfer<'_> {
             let left = left.load(Ordering::Relaxed);
             let request_timeout = self.incoming.request_timeout;
             if takes_too_long(left, all - left, began.elapsed(), request_timeout) {
-                let why = format!("{left} bytes of a snapshot are still to come");
+                let why = format!("receiving a snapshot: {left} bytes remain");
                 self.incoming.far_behind.begin(&why);
                 return std::future::pending().await;
             }

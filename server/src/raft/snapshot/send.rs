@@ -50,16 +50,16 @@ pub(crate) enum SendError {
     #[error(transparent)]
     Peer(#[from] PeerError),
     /// It ended the transfer without a word.
-    #[error("the transfer was cut off")]
+    #[error("the transfer was interrupted")]
     CutOff,
     /// It neither goes on nor gives up, as on a disk that hangs.
-    #[error("the transfer has stood still for {0:?}")]
+    #[error("the transfer stalled for {0:?}")]
     Stalled(Duration),
     /// It said what makes no sense here.
-    #[error("an answer out of place: {0}")]
+    #[error("unexpected response: {0}")]
     Odd(String),
     /// The checkpoint could not be made or read.
-    #[error("the checkpoint to send: {0}")]
+    #[error("cannot read the checkpoint to send: {0}")]
     Local(io::Error),
 }
 
@@ -173,7 +173,7 @@ impl Outgoing {
         index: u64,
     ) -> Result<Vote, SendError> {
         if self.integrity.is_quarantined() {
-            let why = io::Error::other("this member's own store is damaged");
+            let why = io::Error::other("this member's store is corrupt");
             return Err(SendError::Local(why));
         }
         let _hold = self.hold(index);
@@ -344,7 +344,7 @@ impl Left {
         if self.told.elapsed() >= REPORT_INTERVAL {
             self.told = Instant::now();
             let Self { to, total, done, .. } = self;
-            tracing::info!(%to, bytes = *total, done = *done, "a snapshot is on its way");
+            tracing::info!(%to, bytes = *total, done = *done, "snapshot transfer in progress");
         }
     }
 }

@@ -58,8 +58,9 @@ pub enum StoresError {
     },
     /// The pointer is not one.
     #[error(
-        "{0} is damaged or missing: it does not name a store; restore the data directory from a backup, or \
-         remove this member from the cluster and add it again with an empty directory"
+        "{0}, which names the current store, is corrupt or missing: restore the data directory \
+         from a backup, or remove this member from the cluster and add it again with an empty \
+         directory"
     )]
     Damaged(PathBuf),
 }
@@ -215,7 +216,7 @@ impl Stores {
         let mut current = self.current.lock();
         if number <= current.number {
             // Numbers only grow, so that each means one store.
-            return Err(io::Error::other("a newer store has taken the place meanwhile"));
+            return Err(io::Error::other("a newer store is already installed"));
         }
         write_pointer(&*self.disk, &self.member, number)?;
         let next = Current { number, engine: Some(Arc::clone(engine)) };
@@ -280,7 +281,7 @@ fn discard(disk: &dyn Disk, dir: &Path) {
 fn remove(dir: &Path) {
     match fs::remove_dir_all(dir) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => {
-            tracing::warn!(%error, dir = %dir.display(), "cannot remove a folder no longer needed");
+            tracing::warn!(%error, dir = %dir.display(), "cannot remove an obsolete directory");
         }
         Ok(()) | Err(_) => {}
     }

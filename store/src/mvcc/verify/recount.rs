@@ -46,11 +46,14 @@ impl<'a> Recount<'a> {
         if self.keys == total {
             return Ok(());
         }
-        Err(VerifyError::Sum(format!("{} keys live, {total} are counted", self.keys)))
+        Err(VerifyError::Sum(format!(
+            "found {} live keys, but the counter says {total}",
+            self.keys
+        )))
     }
 }
 
 fn wrong_count(key: &[u8], keys: u64) -> VerifyError {
     let key = key.escape_ascii();
-    VerifyError::Sum(format!("there are not {keys} keys where so many are counted, near {key}"))
+    VerifyError::Sum(format!("the key count {keys} near {key} is wrong"))
 }
