@@ -30,6 +30,10 @@ const SHRINK_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// Checks a history, no longer than this.
 pub fn check(history: &History, time_max: Duration) -> Verdict {
+    check_and_shrink(history, time_max, SHRINK_TIME_MAX)
+}
+
+fn check_and_shrink(history: &History, time_max: Duration, shrink_time_max: Duration) -> Verdict {
     let mut found = Findings::new("linear");
     let clock = Clock::start();
     let (groups, contradictions) = extract(history);
@@ -50,7 +54,7 @@ pub fn check(history: &History, time_max: Duration) -> Verdict {
             }
             Outcome::None(_) => {
                 shown += 1;
-                let small = shrink::shrink(group, Clock::start(), SHRINK_TIME_MAX);
+                let small = shrink::shrink(group, Clock::start(), shrink_time_max);
                 let (text, evidence) = explain::explain(&small, history);
                 found.add("not-linearizable", text, evidence);
             }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::extract::{NEVER, Step, extract};
 use super::search::{Outcome, search};
-use super::{check, shrink};
+use super::{check, check_and_shrink, shrink};
 use crate::checker::revision;
 use crate::checker::simulate::{Script, Shape, good, kv};
 use crate::checker::verdict::Verdict;
@@ -215,7 +215,8 @@ fn a_hundred_thousand_operations_on_ten_keys_are_judged() {
     assert!(verdict.examined > 80_000, "{}", verdict.examined);
     // One stale answer in the middle of it, cut down to what a person reads.
     let place = make_stale(&mut history, 60_000);
-    let verdict = check(&history, LONG);
+    // With a time limit on shrinking, the size of the evidence would depend on the machine's load.
+    let verdict = check_and_shrink(&history, LONG, Duration::MAX);
     assert!(verdict.has("not-linearizable"), "{verdict:#?}");
     let evidence = &verdict.anomalies[0].evidence;
     // The old value's writer, what came after it, and the read: fewer would prove nothing.
