@@ -27,7 +27,7 @@ install_rocksdb() {
 }
 
 compile_rocksdb() { # DIRECTORY
-    say "compiling RocksDB ${rocksdb_crate#*+} (once, about 20 minutes on two cores)"
+    say "compiling RocksDB ${rocksdb_crate#*+} (once, about 25 minutes on two cores)"
     local build=$1.build manifest
     rm -rf "$build" && mkdir -p "$build/src" "$build/out"
     cat >"$build/Cargo.toml" <<TOML
